@@ -12,7 +12,7 @@ use quorate_model::{LeaseTtl, MemberAddress, limits::INSTANCES_PER_CLUSTER_MAX};
 
 use crate::{
     Peer,
-    compare::{ComparePlan, Stage},
+    compare::{CLIENTS_STEP, ComparePlan, Stage},
 };
 
 /// The longest measurement: one day. A larger value is probably a mistake in the unit.
@@ -20,6 +20,9 @@ const SECONDS_MAX: u64 = 86_400;
 
 /// The most instances that can be registered beforehand: the limit of a cluster.
 const LOADED_MAX: u64 = INSTANCES_PER_CLUSTER_MAX as u64;
+
+/// The largest fleet. Each of its services has a role, and Quorate allows 1,000.
+const CLIENTS_MAX: u32 = 20_000;
 
 /// Compares Quorate with other systems.
 #[derive(Debug, Parser)]
@@ -60,10 +63,10 @@ pub(crate) struct RunArgs {
     /// The systems to compare.
     #[arg(long, value_name = "PEER,…", value_delimiter = ',', value_parser = peer, default_values = peer_names())]
     peers: Vec<Peer>,
-    /// The stages to run; by default all but `partial-…`, which need root.
+    /// The stages to run; by default all but `partial-…`, which need root, `fleet`, `learners-…` and `churn`.
     #[arg(long, value_name = "STAGE,…", value_delimiter = ',', value_parser = stage, default_values = default_stage_names(), hide_default_value = true)]
     stages: Vec<Stage>,
-    /// The duration of each measurement in seconds.
+    /// The duration of each measurement in seconds, and of each phase of a fleet.
     #[arg(long, value_name = "S", default_value = "10", value_parser = seconds)]
     seconds: Duration,
     /// The number of repetitions. Results are medians.
@@ -78,6 +81,9 @@ pub(crate) struct RunArgs {
     /// the measurement. The stage that restarts a killed member uses between 10,000 and 100,000 instances.
     #[arg(long, value_name = "I", default_value_t = 0, value_parser = value_parser!(u64).range(..=LOADED_MAX))]
     loaded: u64,
+    /// The number of clients in the stages `fleet` and `learners-…`, and of instances in `churn`.
+    #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clients)]
+    clients: u32,
     /// The storage engine of the raft logs of Quorate.
     #[arg(long, value_name = "ENGINE", default_value = "sled", value_parser = ["sled", "segments"])]
     storage_engine: String,
@@ -169,6 +175,7 @@ impl RunArgs {
             repeats: self.repeats,
             members: self.members,
             loaded: self.loaded,
+            clients: self.clients,
             storage_engine: self.storage_engine.clone(),
             directory: self.data_dir.clone(),
             program: self.quorate.clone(),
@@ -228,6 +235,12 @@ fn seconds(text: &str) -> Result<Duration, String> {
         .ok_or_else(|| format!("expected a number from 1 to {SECONDS_MAX}"))
 }
 
+fn clients(text: &str) -> Result<u32, String> {
+    let is_valid = |count: &u32| (1..=CLIENTS_MAX).contains(count) && count.is_multiple_of(CLIENTS_STEP);
+    let count = text.parse().ok().filter(is_valid);
+    count.ok_or_else(|| format!("expected a multiple of {CLIENTS_STEP} from {CLIENTS_STEP} to {CLIENTS_MAX}"))
+}
+
 fn peer_names() -> [&'static str; Peer::ALL.len()] {
     Peer::ALL.map(Peer::name)
 }
@@ -242,7 +255,9 @@ fn stage_names() -> Vec<&'static str> {
 }
 
 fn default_stage_names() -> impl Iterator<Item = &'static str> {
-    Stage::all().filter(|stage| !stage.is_partial()).map(Stage::name)
+    Stage::all()
+        .filter(|stage| !stage.is_partial() && !stage.has_clients())
+        .map(Stage::name)
 }
 
 fn stage(name: &str) -> Result<Stage, String> {

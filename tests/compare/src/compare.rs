@@ -12,9 +12,11 @@ use std::{path::PathBuf, time::Duration};
 
 use crate::Peer;
 
+mod churn;
 mod cluster;
 mod comparison;
 mod failover;
+mod fleet;
 mod journal;
 mod keys;
 mod medians;
@@ -26,9 +28,11 @@ mod plot;
 mod preload;
 mod restart;
 mod run;
+mod security;
 mod stage;
 
 pub(crate) use comparison::{Comparison, Row};
+pub(crate) use fleet::CLIENTS_STEP;
 pub(crate) use journal::Window;
 pub(crate) use network::enter_own_namespace;
 pub(crate) use plot::plot;
@@ -50,6 +54,8 @@ pub(crate) struct ComparePlan {
     pub(crate) members: u16,
     /// Preloaded idle instances.
     pub(crate) loaded: u64,
+    /// Clients of a fleet, and instances of the stage `churn`.
+    pub(crate) clients: u32,
     /// Storage engine of Quorate's raft log, as in its setting `storage_engine`.
     pub(crate) storage_engine: String,
     /// Directory for data, logs and results.

@@ -61,6 +61,11 @@ async fn run(verb: Verb) -> Result<String, Error> {
             if plan.stages.iter().any(|stage| stage.is_partial()) && !geteuid().is_root() {
                 return Err(Error::Plan("the stages of partial failures need root".to_owned()));
             }
+            if plan.loaded > 0 && plan.stages.iter().any(|stage| stage.has_clients()) {
+                return Err(Error::Plan(
+                    "the stages with --clients do not support --loaded".to_owned(),
+                ));
+            }
             if plan.stages.iter().any(|stage| stage.drops_packets()) {
                 compare::enter_own_namespace()?;
             }

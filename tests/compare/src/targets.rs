@@ -14,7 +14,7 @@ use crate::Peer;
 mod consul;
 mod disk;
 pub(crate) mod echo;
-mod etcd;
+pub(crate) mod etcd;
 mod keys;
 mod raft;
 mod zookeeper;
@@ -111,7 +111,7 @@ fn marker_of(value: &str) -> Option<ChangeMarker> {
 }
 
 /// The fields of a registration in Quorate, as JSON for products that store one value for each instance.
-fn instance_json(number: u64) -> String {
+pub(crate) fn instance_json(number: u64) -> String {
     let [.., a, b, c] = number.to_be_bytes();
     format!(
         r#"{{"address":"10.{a}.{b}.{c}","port":8080,"protocol":"grpc","version":"1.4.0","zone":"a","metadata":{{"team":"shop","build":"2f1c"}},"tags":["blue"]}}"#

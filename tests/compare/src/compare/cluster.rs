@@ -21,10 +21,11 @@ use tokio::{
 };
 
 use super::{
-    ComparePlan,
+    ComparePlan, Stage, fleet,
     member::{Member, command},
     network::{Firewall, GROUPS_START},
     preload::PreloadHandle,
+    security,
 };
 use crate::{
     Peer,
@@ -83,14 +84,22 @@ struct LaunchPlan {
 
 impl Cluster {
     /// Starts a cluster on free ports with empty data directories, and waits until every server answers.
-    pub(super) async fn start(peer: Peer, plan: &ComparePlan, firewall: Option<Firewall>) -> Result<Self, Error> {
+    pub(super) async fn start(
+        peer: Peer,
+        plan: &ComparePlan,
+        stage: Stage,
+        firewall: Option<Firewall>,
+    ) -> Result<Self, Error> {
         let directory = plan.directory.join(peer.name());
         let refused = |error: io::Error| Error::Target(format!("{} cannot be started: {error}", peer.name()));
         if directory.exists() {
             fs::remove_dir_all(&directory).map_err(refused)?;
         }
         fs::create_dir_all(&directory).map_err(refused)?;
-        let LaunchPlan { addresses, commands } = LaunchPlan::of(peer, plan, &directory).map_err(refused)?;
+        if stage.is_secure() {
+            security::write_files(&directory).map_err(refused)?;
+        }
+        let LaunchPlan { addresses, commands } = LaunchPlan::of(peer, plan, stage, &directory).map_err(refused)?;
         let started = if addresses.is_empty() { &[][..] } else { &commands };
         let mut cluster = Self {
             peer,
@@ -112,7 +121,7 @@ impl Cluster {
             }
             cluster.servers.push(server.spawn().map_err(refused)?);
         }
-        cluster.version = cluster.wait_until_ready().await?;
+        cluster.version = cluster.wait_until_ready(stage).await?;
         Ok(cluster)
     }
 
@@ -159,10 +168,25 @@ impl Cluster {
 
     /// Restarts a member that was killed.
     pub(super) fn restart_member(&mut self, member: &Member) -> Result<(), Error> {
-        let started = member.start(&self.directory.join("started-again.log"));
+        let started = member.start(&self.directory.join(format!("started-again-{}.log", member.id())));
         let refused = |error| Error::Target(format!("a member of {} cannot be restarted: {error}", self.peer.name()));
         self.servers.push(started.map_err(refused)?);
         Ok(())
+    }
+
+    /// Kills these members, starts them again when all have exited, and returns the new processes.
+    pub(super) async fn restart_all(&mut self, members: &[Member]) -> Result<Vec<Member>, Error> {
+        members.iter().try_for_each(Member::kill)?;
+        for member in members {
+            member.wait_for_exit().await?;
+        }
+        let first = self.servers.len();
+        members.iter().try_for_each(|member| self.restart_member(member))?;
+        self.servers[first..]
+            .iter()
+            .filter_map(Child::id)
+            .map(Member::of)
+            .collect()
     }
 
     pub(super) fn firewall(&self) -> Option<&Firewall> {
@@ -230,9 +254,11 @@ impl Cluster {
         }
     }
 
-    /// Waits until all servers answer the calls that are measured, and returns their version.
-    async fn wait_until_ready(&mut self) -> Result<String, Error> {
-        let until = Instant::now() + READY_WITHIN;
+    /// Returns the version of the servers, or an error unless all answer the calls that are measured.
+    async fn probe(&self, stage: Stage) -> Result<String, Error> {
+        if stage.is_secure() {
+            return fleet::version(self).await;
+        }
         let workload = match self.peer {
             Peer::Quorate | Peer::QuorateSegments | Peer::Etcd | Peer::ZooKeeper | Peer::Disk | Peer::OpenRaft => {
                 Workload::Register
@@ -250,10 +276,18 @@ impl Cluster {
             time: Duration::from_secs(1),
             pids: Vec::new(),
         };
+        match self.run_load(&plan).await? {
+            figures if figures.calls > 0 && figures.failed == 0 => Ok(figures.version),
+            figures => Err(Error::Target(figures.notes.join("; "))),
+        }
+    }
+
+    /// Waits until all servers are ready, and returns their version.
+    async fn wait_until_ready(&mut self, stage: Stage) -> Result<String, Error> {
+        let until = Instant::now() + READY_WITHIN;
         loop {
-            let problem = match self.run_load(&plan).await {
-                Ok(figures) if figures.calls > 0 && figures.failed == 0 => return Ok(figures.version),
-                Ok(figures) => figures.notes.join("; "),
+            let problem = match self.probe(stage).await {
+                Ok(version) => return Ok(version),
                 Err(error @ Error::Plan(_)) => return Err(error),
                 Err(error) => error.to_string(),
             };
@@ -280,12 +314,12 @@ impl Cluster {
 // === impl LaunchPlan ===
 
 impl LaunchPlan {
-    fn of(peer: Peer, plan: &ComparePlan, directory: &Path) -> io::Result<Self> {
+    fn of(peer: Peer, plan: &ComparePlan, stage: Stage, directory: &Path) -> io::Result<Self> {
         let members = &plan.members;
         match peer {
-            Peer::Quorate => Self::quorate(plan, &plan.storage_engine, directory),
-            Peer::QuorateSegments => Self::quorate(plan, "segments", directory),
-            Peer::Etcd => Self::etcd(directory, *members),
+            Peer::Quorate => Self::quorate(plan, stage, &plan.storage_engine, directory),
+            Peer::QuorateSegments => Self::quorate(plan, stage, "segments", directory),
+            Peer::Etcd => Self::etcd(directory, *members, stage.is_secure()),
             Peer::ZooKeeper => Self::zookeeper(directory, *members),
             Peer::Consul => Self::consul(directory, *members),
             Peer::Echo => Self::echo(),
@@ -307,12 +341,15 @@ impl LaunchPlan {
     }
 
     /// Starts Quorate with its defaults: the first member bootstraps the cluster, and the others join it.
-    fn quorate(plan: &ComparePlan, storage_engine: &str, directory: &Path) -> io::Result<Self> {
-        let (clients, peers) = (free_ports(plan.members)?, free_ports(plan.members)?);
+    fn quorate(plan: &ComparePlan, stage: Stage, storage_engine: &str, directory: &Path) -> io::Result<Self> {
+        let count = plan.members + stage.learners();
+        let (clients, peers) = (free_ports(count)?, free_ports(count)?);
         let command = |(number, (client, peer)): (usize, (&u16, &u16))| {
-            vec![
-                "env".to_owned(),
-                format!("QUORATE_STORAGE_ENGINE={storage_engine}"),
+            let mut words = vec!["env".to_owned(), format!("QUORATE_STORAGE_ENGINE={storage_engine}")];
+            if stage.is_secure() {
+                words.extend(security::quorate_variables(directory));
+            }
+            words.extend([
                 plan.program.display().to_string(),
                 "server".to_owned(),
                 format!("--name=member-{number}"),
@@ -323,7 +360,9 @@ impl LaunchPlan {
                     1 => "--bootstrap".to_owned(),
                     _ => format!("--join={}", address(peers[0])),
                 },
-            ]
+            ]);
+            words.extend((number > plan.members.into()).then(|| "--learner".to_owned()));
+            words
         };
         Ok(Self {
             addresses: clients.iter().copied().map(address).collect(),
@@ -332,16 +371,22 @@ impl LaunchPlan {
     }
 
     /// <https://etcd.io/docs/v3.4/op-guide/clustering/#static>, with defaults for all else.
-    fn etcd(directory: &Path, members: u16) -> io::Result<Self> {
-        let (clients, peers) = (free_ports(members)?, free_ports(members)?);
+    fn etcd(directory: &Path, members: u16, is_secure: bool) -> io::Result<Self> {
+        let (clients, peers, http) = (free_ports(members)?, free_ports(members)?, free_ports(members)?);
+        let scheme = if is_secure { "https" } else { "http" };
         let name = |number: usize| format!("member-{}", number + 1);
-        let url = |port: u16| format!("http://127.0.0.1:{port}");
+        let url = |port: u16| format!("{scheme}://127.0.0.1:{port}");
         let members = peers.iter().enumerate();
         let members: Vec<String> = members
             .map(|(number, port)| format!("{}={}", name(number), url(*port)))
             .collect();
         let command = |(number, (client, peer)): (usize, (&u16, &u16))| {
-            vec![
+            let mut words = Vec::new();
+            if is_secure {
+                words.push("env".to_owned());
+                words.extend(security::etcd_variables(directory, http[number]));
+            }
+            words.extend([
                 "etcd".to_owned(),
                 format!("--name={}", name(number)),
                 format!("--data-dir={}", directory.join(name(number)).display()),
@@ -350,7 +395,8 @@ impl LaunchPlan {
                 format!("--listen-peer-urls={}", url(*peer)),
                 format!("--initial-advertise-peer-urls={}", url(*peer)),
                 format!("--initial-cluster={}", members.join(",")),
-            ]
+            ]);
+            words
         };
         Ok(Self {
             addresses: clients.iter().copied().map(address).collect(),

@@ -34,6 +34,8 @@ pub(crate) struct Window {
     pub(super) members: u16,
     /// Preloaded idle instances.
     pub(super) loaded: u64,
+    /// Clients, if the stage has them.
+    clients: Option<u32>,
     pub(super) value: f64,
     pub(super) p50_ms: Option<f64>,
     pub(super) p99_ms: Option<f64>,
@@ -85,7 +87,7 @@ impl From<Duration> for WindowResult {
 // === impl Window ===
 
 impl Window {
-    pub(super) fn new(stage: Stage, cluster: &Cluster, run: u32, measured: WindowResult) -> Self {
+    pub(super) fn new(plan: &ComparePlan, stage: Stage, cluster: &Cluster, run: u32, measured: WindowResult) -> Self {
         let WindowResult {
             value,
             p50_ms,
@@ -101,6 +103,7 @@ impl Window {
             run,
             members: cluster.members(),
             loaded: cluster.preloaded(),
+            clients: stage.has_clients().then_some(plan.clients),
             value,
             p50_ms,
             p99_ms,
@@ -163,6 +166,10 @@ impl Journal {
                 &path,
                 &format!("its results are for {members} members and {loaded} instances"),
             ));
+        }
+        let mut sizes = windows.iter().filter_map(|window| window.clients);
+        if let Some(clients) = sizes.find(|clients| *clients != plan.clients) {
+            return Err(unusable(&path, &format!("its results are for {clients} clients")));
         }
         let file = OpenOptions::new()
             .create(true)

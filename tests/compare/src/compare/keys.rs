@@ -8,7 +8,7 @@ use super::{cluster::Cluster, journal::WindowResult, memory, run::result_of_call
 use crate::targets::{KeyCall, KeyLoadTarget, VALUE_LEN};
 
 /// Keys that are put or read in turn.
-const KEYS: u64 = 1_000;
+pub(super) const KEYS: u64 = 1_000;
 
 /// Keys of the stages with large values and with many overwrites.
 const FEW_KEYS: u64 = 100;
@@ -121,13 +121,13 @@ async fn run_calls(cluster: &Cluster, call: KeyCall, keys: u64, plan: LoadPlan) 
 }
 
 /// A target for a fixed number of puts, with one connection to each member.
-fn writer(cluster: &Cluster, keys: u64) -> Result<KeyLoadTarget, Error> {
+pub(super) fn writer(cluster: &Cluster, keys: u64) -> Result<KeyLoadTarget, Error> {
     let plan = plan(cluster, 1, None, Duration::MAX)?;
     KeyLoadTarget::new(cluster.peer(), &plan, KeyCall::Put { len: VALUE_LEN }, keys)
 }
 
 /// The disk space of all files below a directory. Files that a server removes meanwhile are skipped.
-fn disk_bytes(directory: &Path) -> u64 {
+pub(super) fn disk_bytes(directory: &Path) -> u64 {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     let bytes = entries.map(|entry| match entry.metadata() {
         Ok(metadata) if metadata.is_dir() => disk_bytes(&entry.path()),

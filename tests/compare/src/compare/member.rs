@@ -49,6 +49,11 @@ impl Member {
                 "no process on this machine listens at {address}"
             )));
         };
+        Self::of(pid)
+    }
+
+    /// The process with this id.
+    pub(super) fn of(pid: u32) -> Result<Self, Error> {
         let unknown = |problem: String| Error::Process { pid, problem };
         let pid = Pid::from_raw(pid.cast_signed()).expect("ids of processes are positive");
         let process = pidfd_open(pid, PidfdFlags::empty());
@@ -114,6 +119,13 @@ impl Member {
     pub(super) fn stat(&self) -> Result<Stat, Error> {
         let stat = Process::new(self.id()).and_then(|process| process.stat());
         stat.map_err(|error| self.error(error))
+    }
+
+    /// Its processor time so far.
+    #[expect(clippy::cast_precision_loss, reason = "a rounded result")]
+    pub(super) fn cpu_seconds(&self) -> Result<f64, Error> {
+        let stat = self.stat()?;
+        Ok((stat.utime + stat.stime) as f64 / procfs::ticks_per_second() as f64)
     }
 
     fn error(&self, problem: impl std::fmt::Display) -> Error {

@@ -8,9 +8,9 @@ use quorate_model::MemberAddress;
 use tokio::sync::{Mutex, MutexGuard};
 
 use super::{
-    ComparePlan, Comparison, Stage,
+    ComparePlan, Comparison, Stage, churn,
     cluster::Cluster,
-    failover,
+    failover, fleet,
     journal::{Journal, Window, WindowResult},
     keys, memory,
     network::Firewall,
@@ -81,7 +81,7 @@ async fn run_shared(
             cluster.wait_until_idle().await?;
         }
         let measured = measure(plan, stage, cluster, plan.window, &mut None).await?;
-        record(Window::new(stage, cluster, run, measured))?;
+        record(Window::new(plan, stage, cluster, run, measured))?;
         if !cluster.wait_until_idle().await? {
             progress(format!("{} is still busy, and slows the next window down", peer.name()));
         }
@@ -106,7 +106,7 @@ async fn run_fresh(
         };
         let mut cluster = start(&plan, stage, peer, progress).await?;
         let measured = measure(&plan, stage, &mut cluster, plan.window, &mut turn).await?;
-        let window = Window::new(stage, &cluster, run, measured);
+        let window = Window::new(plan, stage, &cluster, run, measured);
         cluster.remove().await.map(|()| window)
     });
     let mut windows: FuturesUnordered<_> = windows.collect();
@@ -120,7 +120,7 @@ async fn run_fresh(
 async fn start(plan: &ComparePlan, stage: Stage, peer: Peer, progress: &impl Fn(String)) -> Result<Cluster, Error> {
     progress(format!("starting {}", peer.name()));
     let firewall = stage.is_partial().then(|| Firewall::new(plan.members)).transpose()?;
-    let mut cluster = Cluster::start(peer, plan, firewall).await?;
+    let mut cluster = Cluster::start(peer, plan, stage, firewall).await?;
     // A restart stage registers its instances at a time of its choice.
     if plan.loaded > 0 && peer.is_registry() && !matches!(stage.measurement(), Measurement::Restart(_)) {
         progress(format!("registering {} instances with {}", plan.loaded, peer.name()));
@@ -176,6 +176,8 @@ async fn measure(
         }
         Measurement::BesideLargeValues => keys::measure_beside_large_values(cluster, time).await,
         Measurement::Overwrites { puts } => keys::measure_overwrites(cluster, puts).await,
+        Measurement::Churn => churn::measure(cluster, plan.clients, time).await,
+        Measurement::Fleet { learners } => Box::pin(fleet::measure(cluster, plan, learners)).await,
     }
 }
 

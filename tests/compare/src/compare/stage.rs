@@ -86,6 +86,10 @@ pub(super) enum Measurement {
     BesideLargeValues,
     /// Memory and disk of the servers while few keys are overwritten.
     Overwrites { puts: u64 },
+    /// Memory and disk of the servers while keys and instances change at constant rates.
+    Churn,
+    /// Servers with TLS and tokens, and a fleet of clients; with learners, the load on the leader.
+    Fleet { learners: Option<u16> },
 }
 
 /// How the leader fails.
@@ -240,7 +244,21 @@ const TABLE: &[Entry] = &[
         work: Measurement::Restart(WriteTime::WhileDown),
         peers: REGISTRIES,
     },
+    with_keys("fleet", Measurement::Fleet { learners: None }),
+    only_quorate("learners-0", Measurement::Fleet { learners: Some(0) }),
+    only_quorate("learners-1", Measurement::Fleet { learners: Some(1) }),
+    only_quorate("learners-4", Measurement::Fleet { learners: Some(4) }),
+    only_quorate("learners-16", Measurement::Fleet { learners: Some(16) }),
+    only_quorate("churn", Measurement::Churn),
 ];
+
+const fn only_quorate(name: &'static str, work: Measurement) -> Entry {
+    Entry {
+        name,
+        work,
+        peers: &[Peer::Quorate, Peer::QuorateSegments],
+    }
+}
 
 const fn writing(name: &'static str, workload: Workload, callers: usize, peers: &'static [Peer]) -> Entry {
     Entry {
@@ -333,8 +351,12 @@ impl Stage {
             | Measurement::Partial(_)
             | Measurement::Restart(_)
             | Measurement::KeyWatch { .. }
-            | Measurement::BesideLargeValues => Unit::Ms,
-            Measurement::Memory { .. } | Measurement::KeyMemory { .. } | Measurement::Overwrites { .. } => Unit::Mib,
+            | Measurement::BesideLargeValues
+            | Measurement::Fleet { .. } => Unit::Ms,
+            Measurement::Memory { .. }
+            | Measurement::KeyMemory { .. }
+            | Measurement::Overwrites { .. }
+            | Measurement::Churn => Unit::Mib,
         }
     }
 
@@ -370,6 +392,24 @@ impl Stage {
         matches!(self.0.work, Measurement::Partial(_))
     }
 
+    /// Whether the size of the stage is the number of clients in the plan.
+    pub(crate) fn has_clients(self) -> bool {
+        matches!(self.0.work, Measurement::Fleet { .. } | Measurement::Churn)
+    }
+
+    /// Whether the servers require TLS and tokens.
+    pub(super) fn is_secure(self) -> bool {
+        matches!(self.0.work, Measurement::Fleet { .. })
+    }
+
+    /// Servers without a vote, in addition to the members of the plan.
+    pub(super) fn learners(self) -> u16 {
+        match self.0.work {
+            Measurement::Fleet { learners: Some(count) } => count,
+            _ => 0,
+        }
+    }
+
     /// Whether all windows use the same clusters. Otherwise each window starts a fresh cluster.
     pub(super) fn shares_clusters(self) -> bool {
         match self.0.work {
@@ -383,7 +423,9 @@ impl Stage {
             | Measurement::Restart(_)
             | Measurement::KeyMemory { .. }
             | Measurement::BesideLargeValues
-            | Measurement::Overwrites { .. } => false,
+            | Measurement::Overwrites { .. }
+            | Measurement::Churn
+            | Measurement::Fleet { .. } => false,
         }
     }
 

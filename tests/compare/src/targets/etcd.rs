@@ -19,17 +19,16 @@ use tonic_prost::ProstCodec;
 mod load_target;
 mod watch_target;
 
-pub(crate) use load_target::EtcdLoadTarget;
-pub(super) use load_target::{RANGE, RangeRequest};
-pub(crate) use watch_target::EtcdWatchTarget;
-pub(super) use watch_target::{DELETE, DeleteRangeRequest, prefix_end, watch_prefix};
+pub(crate) use load_target::{EtcdLoadTarget, RANGE, RangeRequest};
+pub(super) use watch_target::{DELETE, DeleteRangeRequest, watch_prefix};
+pub(crate) use watch_target::{EtcdWatchTarget, WATCH, WatchCreateRequest, WatchRequest, prefix_end};
 
-const GRANT: &str = "/etcdserverpb.Lease/LeaseGrant";
-const REVOKE: &str = "/etcdserverpb.Lease/LeaseRevoke";
-const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
+pub(crate) const GRANT: &str = "/etcdserverpb.Lease/LeaseGrant";
+pub(crate) const REVOKE: &str = "/etcdserverpb.Lease/LeaseRevoke";
+pub(crate) const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 const LEASES: &str = "/etcdserverpb.Lease/LeaseLeases";
-pub(super) const PUT: &str = "/etcdserverpb.KV/Put";
-const STATUS: &str = "/etcdserverpb.Maintenance/Status";
+pub(crate) const PUT: &str = "/etcdserverpb.KV/Put";
+pub(crate) const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 
 /// Largest accepted response, in bytes: a list of some million leases.
 const RESPONSE_LEN_MAX: usize = 64 << 20;
@@ -44,44 +43,44 @@ pub(crate) struct EtcdCluster {
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
-struct LeaseGrantRequest {
+pub(crate) struct LeaseGrantRequest {
     /// In seconds.
     #[prost(int64, tag = "1")]
-    ttl: i64,
+    pub(crate) ttl: i64,
     /// 0: chosen by the server.
     #[prost(int64, tag = "2")]
-    id: i64,
+    pub(crate) id: i64,
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
-struct LeaseGrantResponse {
+pub(crate) struct LeaseGrantResponse {
     #[prost(int64, tag = "2")]
-    id: i64,
+    pub(crate) id: i64,
     #[prost(int64, tag = "3")]
-    ttl: i64,
+    pub(crate) ttl: i64,
     #[prost(string, tag = "4")]
-    error: String,
+    pub(crate) error: String,
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
-struct LeaseKeepAliveRequest {
+pub(crate) struct LeaseKeepAliveRequest {
     #[prost(int64, tag = "1")]
-    id: i64,
+    pub(crate) id: i64,
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
-struct LeaseKeepAliveResponse {
+pub(crate) struct LeaseKeepAliveResponse {
     #[prost(int64, tag = "2")]
-    id: i64,
+    pub(crate) id: i64,
     /// 0 if the lease does not exist any more.
     #[prost(int64, tag = "3")]
-    ttl: i64,
+    pub(crate) ttl: i64,
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
-struct LeaseRevokeRequest {
+pub(crate) struct LeaseRevokeRequest {
     #[prost(int64, tag = "1")]
-    id: i64,
+    pub(crate) id: i64,
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -97,31 +96,33 @@ struct LeaseStatus {
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(super) struct PutRequest {
+pub(crate) struct PutRequest {
     #[prost(bytes = "vec", tag = "1")]
-    pub(super) key: Vec<u8>,
+    pub(crate) key: Vec<u8>,
     #[prost(bytes = "vec", tag = "2")]
-    pub(super) value: Vec<u8>,
+    pub(crate) value: Vec<u8>,
     #[prost(int64, tag = "3")]
-    pub(super) lease: i64,
+    pub(crate) lease: i64,
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
-struct StatusResponse {
+pub(crate) struct StatusResponse {
     #[prost(message, optional, tag = "1")]
-    header: Option<ResponseHeader>,
+    pub(crate) header: Option<ResponseHeader>,
     #[prost(string, tag = "2")]
-    version: String,
+    pub(crate) version: String,
     #[prost(uint64, tag = "4")]
-    leader: u64,
+    pub(crate) leader: u64,
     #[prost(uint64, tag = "5")]
-    raft_index: u64,
+    pub(crate) raft_index: u64,
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
-struct ResponseHeader {
+pub(crate) struct ResponseHeader {
     #[prost(uint64, tag = "2")]
-    member_id: u64,
+    pub(crate) member_id: u64,
+    #[prost(uint64, tag = "3")]
+    pub(crate) revision: u64,
 }
 
 /// An empty message, or one with ignored fields.

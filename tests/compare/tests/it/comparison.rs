@@ -249,6 +249,57 @@ async fn clusters_have_the_requested_number_of_members() {
     }
 }
 
+/// Runs a stage once with the smallest fleet, and returns its details.
+async fn details_of(peer: &str, directory: &TempDir, flags: &[&str]) -> Value {
+    let flags = [flags, &["--repeats=1", "--clients=100"]].concat();
+    rows(&compare_all(peer, directory, &flags).await)[0]["details"].take()
+}
+
+/// The stage fails if a write needs no token, or unless all watchers have all instances after each phase.
+#[tokio::test]
+async fn fleet_becomes_current_after_a_deployment_a_hanging_leader_and_a_restart() {
+    for peer in installed().into_iter().filter(|peer| *peer != "zookeeper") {
+        let directory = TempDir::with_prefix("quorate-test-").expect("a temporary directory");
+        let details = details_of(peer, &directory, &["--stages=fleet", "--members=5"]).await;
+        assert_eq!(details["deployment-changes"], 2.0, "{peer}: {details}");
+        assert_eq!(details["deployment-lapses"], 0.0, "{peer}: {details}");
+        for name in ["start-cpu", "steady-memory", "hang-retries", "restart-current"] {
+            assert!(figure(&details[name]) > 0.0, "{peer}, {name}: {details}");
+        }
+        assert!(figure(&details["restart-retries"]) >= 100.0, "{peer}: {details}");
+    }
+}
+
+#[tokio::test]
+async fn leader_is_measured_while_a_learner_serves_the_fleet() {
+    let directory = TempDir::with_prefix("quorate-test-").expect("a temporary directory");
+    let details = details_of("quorate", &directory, &["--stages=learners-1"]).await;
+    assert_eq!(details["deployment-changes"], 2.0, "{details}");
+    let leader = figure(&details["start-leader-cpu"]);
+    assert!(0.0 < leader && leader < figure(&details["start-cpu"]), "{details}");
+}
+
+#[tokio::test]
+async fn churn_reports_each_quarter_and_is_not_continued_with_another_size() {
+    let directory = TempDir::with_prefix("quorate-test-").expect("a temporary directory");
+    let details = details_of("quorate", &directory, &["--stages=churn"]).await;
+    for name in ["memory", "disk", "puts"] {
+        assert!(
+            (1..=4).all(|quarter| figure(&details[format!("{name}-{quarter}")]) > 0.0),
+            "{details}"
+        );
+    }
+    for (flag, reason) in [
+        ("--clients=200", "for 100 clients"),
+        ("--clients=150", "multiple of 100"),
+        ("--loaded=1", "do not support --loaded"),
+    ] {
+        let refused = compare(&directory, &["--stages=churn", flag]).await;
+        assert_eq!(refused.code(), Some(2), "{refused:#?}");
+        refused.assert_stderr_line(&[reason]);
+    }
+}
+
 /// A line of a journal, as an earlier run would have written it.
 fn window(stage: &str, peer: &str, more: &str, value: f64) -> String {
     format!(

@@ -19,7 +19,7 @@ use tonic::{IntoStreamingRequest as _, Status, Streaming, client::Grpc, transpor
 use super::{Empty, EtcdCluster, PUT, PutRequest, RESPONSE_LEN_MAX};
 use crate::targets::marker_of;
 
-const WATCH: &str = "/etcdserverpb.Watch/Watch";
+pub(crate) const WATCH: &str = "/etcdserverpb.Watch/Watch";
 pub(crate) const DELETE: &str = "/etcdserverpb.KV/DeleteRange";
 
 /// Value before its marker: as long as an address and a port.
@@ -43,17 +43,23 @@ pub(crate) struct EtcdWriter {
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
-struct WatchRequest {
+pub(crate) struct WatchRequest {
     #[prost(message, optional, tag = "1")]
-    create: Option<WatchCreateRequest>,
+    pub(crate) create: Option<WatchCreateRequest>,
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
-struct WatchCreateRequest {
+pub(crate) struct WatchCreateRequest {
     #[prost(string, tag = "1")]
-    key: String,
+    pub(crate) key: String,
     #[prost(string, tag = "2")]
-    range_end: String,
+    pub(crate) range_end: String,
+    /// 0: the next revision.
+    #[prost(uint64, tag = "3")]
+    pub(crate) start_revision: u64,
+    /// 0: chosen by the server.
+    #[prost(uint64, tag = "7")]
+    pub(crate) id: u64,
 }
 
 /// The fields of a response that the benchmark needs.
@@ -199,6 +205,7 @@ impl WatchStream {
         let create = WatchCreateRequest {
             key: prefix.to_owned(),
             range_end: prefix_end(prefix),
+            ..WatchCreateRequest::default()
         };
         // The receiver is alive.
         let _sent = sender.send(WatchRequest { create: Some(create) });
