@@ -38,21 +38,53 @@ class Rewrite(unittest.TestCase):
         expected = [
             "| Measurement | Quorate | etcd | ZooKeeper | Ratio |",
             "|---|---|---|---|---|",
-            "| first | 1,234 ms | 2.47 ms | 2,469 ms | 0.50 of ZooKeeper |",
+            "| first | 1,234 ms | 2.47 ms | 2,469 ms | 0.50 of ZooKeeper (one round) |",
             "| second | 1,234 | - | - | - |",
         ]
         self.assertEqual(bench.render_table(rows, results_of(rows)).splitlines(), expected)
 
+    def test_ratios_have_the_range_of_the_rounds_and_writes_have_longer_windows(self) -> None:
+        def output(peer: str, values: list[int], cpu: float) -> dict[str, object]:
+            windows = [{"value": value, "cpuSecondsPer1000": cpu, "details": {}} for value in values]
+            return {"stage": "put-1", "peer": peer, "version": "1", "windows": windows}
+
+        text = json.dumps({"rows": [output("quorate", [300, 100, 200], 0.1), output("etcd", [100, 200, 100], 0.4)]})
+        rows, plan = [bench.Row("put-1", "put", "", ("etcd",))], bench.Plan(Path(), Path(), 3, 10, Path())
+        with mock.patch.object(bench, "isolated_output_of", return_value=text) as compare:
+            table = bench.render_table(rows, bench.measure_clusters(plan, rows))
+        self.assertIn("--seconds=20", compare.call_args.args)
+        cells = "200 | 100 | 2.00 of etcd (0.50 to 3.00) | 100 µs against 400 µs | 0.25 of etcd (0.25 to 0.25)"
+        self.assertEqual(table.splitlines()[-1], f"| put | {cells} |")
+
+    def test_lapse_in_a_single_round_is_reported(self) -> None:
+        results = results_of(bench.FLEET)
+        results.figures["fleet, restart-lapses"] = {"quorate": [0, 7, 0], "etcd": [1, 1, 1]}
+        self.assertIn("| restart: false lapses in all rounds | 7 | 3 | - |", bench.SEPARATE["fleet"].render(results))
+
+    def test_churn_compares_the_last_quarter_with_the_second(self) -> None:
+        results = bench.Results()
+        for name in ["memory", "disk", "puts"]:
+            for quarter, value in enumerate([100, 200, 300, 206], 1):
+                results.add(f"churn, {name}-{quarter}", "quorate", value)
+        self.assertIn("| disk, MiB | 100 | 200 | 300 | 206 | +3.0 % |", bench.render_churn(results))
+
+    def test_readme_is_written_only_with_all_its_figures(self) -> None:
+        old = (ROOT / "README.md").read_text(encoding="utf-8")
+        self.assertEqual(bench.rewrite_readme(old, measured("failover")), old)
+        new = bench.rewrite_readme(old, measured("failover", "writes"))
+        self.assertIn("when the leader hangs | 1,234 ms | 2,469 ms | - | 0.50 of etcd (one round) |", new)
+        self.assertEqual(bench.replace_part(new, "headline", ""), bench.replace_part(old, "headline", ""))
+
     def test_figure_of_zero_has_no_ratio(self):
-        results = bench.Results({"a": {"quorate": 0, "consul": 0}})
+        results = bench.Results({"a": {"quorate": [0], "consul": [0]}})
         table = bench.render_table([bench.Row("a", "none", "", ("consul",))], results)
-        self.assertEqual(table.splitlines()[-1], "| none | 0 | 0 | - |")
+        self.assertEqual(table.splitlines()[-1], "| none | 0 | 0 |")
 
     def test_page_has_markers_for_all_tables_and_keeps_its_other_text(self):
         full = bench.rewrite(PAGE, SETUP, measured(*bench.TABLES))
         self.assertNotIn(bench.NOT_MEASURED, full)
         self.assertIn("- **Commit:** `0123abcd`\n- **Other systems:** etcd 1.2.3, ZooKeeper 1.2.3, Consul 1.2.3", full)
-        self.assertEqual(full.count("<!-- begin "), len(bench.TABLES) + 2)
+        self.assertEqual(full.count("<!-- begin "), len(bench.TABLES) + len(bench.SEPARATE) + 1)
         self.assertEqual(bench.rewrite(full, SETUP, measured(*bench.TABLES)), full)
         replaced = bench.replace_part("a <!-- begin x -->old<!-- end x --> b", "x", "new")
         self.assertEqual(replaced, "a <!-- begin x -->\n\nnew\n\n<!-- end x --> b")
@@ -66,7 +98,8 @@ class Rewrite(unittest.TestCase):
 
     def test_details_come_from_one_stage_and_a_table_without_peers_has_no_ratio(self):
         rows = [bench.Row(f"overwrites, {name}", name, "MiB", ()) for name in ["a", "b"]]
-        row = {"stage": "overwrites", "peer": "quorate", "version": "1", "value": 9, "details": {"a": 1, "b": 2}}
+        window = {"value": 9, "cpuSecondsPer1000": None, "details": {"a": 1, "b": 2}}
+        row = {"stage": "overwrites", "peer": "quorate", "version": "1", "windows": [window]}
         plan = bench.Plan(Path("quorate"), Path("quorate-compare"), 5, 2, Path("data"))
         with mock.patch.object(bench, "isolated_output_of", return_value=json.dumps({"rows": [row]})) as compare:
             table = bench.render_table(rows, bench.measure_clusters(plan, rows))
@@ -86,13 +119,15 @@ class Rewrite(unittest.TestCase):
     def test_partial_failures_replace_only_their_part(self) -> None:
         results = results_of(bench.PARTIAL)
         for row in bench.PARTIAL:
-            results.figures[f"{row.key}, returned"] = {"quorate": 1, "etcd": 0}
-            results.figures[f"{row.key}, acknowledged"] = {"quorate": 99.75, "etcd": 0}
+            results.figures[f"{row.key}, returned"] = {"quorate": [1], "etcd": [0]}
+            results.figures[f"{row.key}, acknowledged"] = {"quorate": [99.75], "etcd": [0]}
         measurements = mock.patch.multiple(bench, measure_clusters=lambda *_: results, describe_setup=lambda _: SETUP)
         with tempfile.TemporaryDirectory() as directory, measurements:
             path = Path(directory, "page.md")
             path.write_text(PAGE, encoding="utf-8")
-            bench.run_partial(bench.Plan(Path("quorate"), Path("quorate-compare"), 1, 20, Path(directory)), path)
+            bench.run_separately(
+                "partial", bench.Plan(Path("quorate"), Path("quorate-compare"), 1, 20, Path(directory)), path
+            )
             page = path.read_text(encoding="utf-8")
         self.assertIn("| 1,234 ms | did not return | 99 % | 0 % |\n\n- **Commit:** `0123abcd`", page)
         self.assertEqual(bench.replace_part(page, "partial", ""), bench.replace_part(PAGE, "partial", ""))
