@@ -106,7 +106,7 @@ async fn run_fresh(
         };
         let mut cluster = start(&plan, stage, peer, progress).await?;
         let measured = measure(&plan, stage, &mut cluster, plan.window, &mut turn).await?;
-        let window = Window::new(plan, stage, &cluster, run, measured);
+        let window = Window::new(&plan, stage, &cluster, run, measured);
         cluster.remove().await.map(|()| window)
     });
     let mut windows: FuturesUnordered<_> = windows.collect();
