@@ -121,6 +121,17 @@ async fn leader<P: Protocol>(cluster: &Cluster, token: &str) -> Result<(usize, M
     leader.ok_or_else(|| Error::Target("the cluster has no leader".to_owned()))
 }
 
+/// Waits for a leader: the load of a fleet can cause an election.
+async fn leader_index<P: Protocol>(cluster: &Cluster, token: &str) -> Result<usize, Error> {
+    let until = Instant::now() + READY_WITHIN;
+    loop {
+        match leader::<P>(cluster, token).await {
+            Err(_) if Instant::now() < until => sleep(SAMPLE_INTERVAL).await,
+            found => return found.map(|(index, _)| index),
+        }
+    }
+}
+
 async fn within<T>(time: Duration, call: impl Future<Output = Result<T, Status>>) -> Result<T, Error> {
     let result = timeout(time, call).await;
     let result = result.map_err(|_| Error::Target(format!("the members have not responded within {time:?}")))?;
@@ -144,7 +155,7 @@ async fn run<P: Protocol>(
         return Err(Error::Target("the cluster accepts a write without a token".to_owned()));
     }
     cluster.wait_until_idle().await?;
-    let (mut members, (first_leader, _)) = (cluster.processes().await?, leader::<P>(cluster, &admin).await?);
+    let (mut members, first_leader) = (cluster.processes().await?, leader_index::<P>(cluster, &admin).await?);
     match learners {
         None => {}
         Some(0) => drop(addresses.remove(first_leader)),
@@ -176,7 +187,7 @@ async fn run<P: Protocol>(
     let mut details = BTreeMap::new();
     for &phase in phases {
         match phase {
-            Phase::Hang => members[leader::<P>(cluster, &admin).await?.0].stop()?,
+            Phase::Hang => members[leader_index::<P>(cluster, &admin).await?].stop()?,
             Phase::Restart => members = cluster.restart_all(&members).await?,
             Phase::Idle | Phase::Start | Phase::Steady | Phase::Deployment => {}
         }
@@ -194,7 +205,7 @@ async fn run<P: Protocol>(
                 .map(|(figure, value)| (format!("{name}-{figure}"), value)),
         );
     }
-    if learners.is_some() && leader::<P>(cluster, &admin).await?.0 != first_leader {
+    if learners.is_some() && leader_index::<P>(cluster, &admin).await? != first_leader {
         return Err(Error::Target("the leader has changed; repeat the command".to_owned()));
     }
     let result = WindowResult::only(details["deployment-p99"]);
