@@ -154,7 +154,7 @@ impl<P: Protocol> Client<P> {
         while !own.is_leaving {
             let now = Instant::now();
             let Some(lease) = own.lease else {
-                own.lease = Some(self.attempt(P::grant(connection)).await?);
+                own.lease = Some(self.attempt(P::grant(connection, self.number)).await?);
                 (own.renew_at, own.registered) = (now + TTL / 3, 0);
                 continue;
             };

@@ -156,7 +156,7 @@ impl Protocol for Etcd {
         Ok((tokens.pop().expect("the last user is root"), tokens))
     }
 
-    async fn grant(connection: &Connection) -> Result<u64, Status> {
+    async fn grant(connection: &Connection, _client: u32) -> Result<u64, Status> {
         let request = etcd::LeaseGrantRequest {
             ttl: TTL.as_secs().cast_signed(),
             id: 0,

@@ -53,7 +53,7 @@ pub(super) trait Protocol: 'static {
         services: u32,
     ) -> Result<(String, Vec<String>), Status>;
 
-    async fn grant(connection: &Connection) -> Result<u64, Status>;
+    async fn grant(connection: &Connection, client: u32) -> Result<u64, Status>;
 
     async fn register(connection: &Connection, service: u32, instance: u32, lease: u64) -> Result<(), Status>;
 

@@ -122,8 +122,9 @@ impl Protocol for Quorate {
         Ok((secret.to_owned(), tokens))
     }
 
-    async fn grant(connection: &Connection) -> Result<u64, Status> {
+    async fn grant(connection: &Connection, client: u32) -> Result<u64, Status> {
         let request = pb::GrantLeaseRequest {
+            incarnation: u64::from(client) + 1,
             ttl_ms: TTL.as_secs() * 1_000,
             ..Default::default()
         };

@@ -117,6 +117,9 @@ impl Tracker {
     }
 
     pub(super) fn retry(&mut self, reason: &str) {
+        if self.retries == 0 {
+            eprintln!("first failure of the phase: {reason}");
+        }
         self.retries += 1;
         self.problem = Some(format!("last failure: {reason}"));
     }
