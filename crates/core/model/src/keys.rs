@@ -2,6 +2,7 @@
 
 mod entry;
 mod lease;
+mod packed;
 mod scope;
 mod session;
 mod transaction;
@@ -14,6 +15,8 @@ pub use crate::{
 };
 pub use entry::{Author, Deletion, KeyEntry, KeyHolder, KeyVersion, Stamp, Value};
 pub use lease::LockDelay;
+#[doc(hidden)]
+pub use packed::PackedEntry;
 pub use scope::{Key, KeyRange, KeyScope, KeySelection};
 pub use session::ConsulSessionId;
 pub use transaction::{HistoryDepth, Requires, StoreSize, Transaction};

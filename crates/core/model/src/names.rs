@@ -471,6 +471,8 @@ impl Default for ProbePath {
 // === impl NamespaceName ===
 
 impl NamespaceName {
+    pub(crate) const DEFAULT: &str = "default";
+
     /// The lowest name in sort order, where a scan of all namespaces starts.
     #[must_use]
     pub fn lowest() -> Self {
@@ -480,7 +482,7 @@ impl NamespaceName {
 
 impl Default for NamespaceName {
     fn default() -> Self {
-        Self("default".into())
+        Self(Self::DEFAULT.into())
     }
 }
 

@@ -10,7 +10,7 @@ use quorate_model::{
     Consistency, FeatureLevel, PageRequest, RequestKey, Revision,
     keys::{
         HistoryDepth, Key, KeyAction, KeyEntry, KeyName, KeyPermission, KeyScope, KeySelection, KeyVersion, Operation,
-        StoreSize, TransactionParts,
+        PackedEntry, StoreSize, TransactionParts,
     },
 };
 use quorate_state::{
@@ -62,11 +62,11 @@ impl CallerRegistry {
         let needs = Needs::to_list(&key.clone().into());
         let query = |state: &State, _: &Grants| {
             let entry = match selection {
-                KeySelection::All => state.keys().get(key),
-                KeySelection::Held => state.keys().get(key).filter(|entry| entry.holder.is_some()),
+                KeySelection::All => state.keys().entry(key),
+                KeySelection::Held => state.keys().entry(key).filter(|entry| entry.holder.is_some()),
                 KeySelection::At(revision) => entry_at(state.keys(), key, revision)?,
             };
-            entry.cloned().ok_or_else(|| KeyRejection::not_found(&key.name))
+            entry.ok_or_else(|| KeyRejection::not_found(&key.name))
         };
         self.read_keys(needs, (selection, consistency), time_left, query).await
     }
@@ -89,7 +89,10 @@ impl CallerRegistry {
                 KeySelection::Held => page_of(visible.flat_map(|it| store.list_held(it, after)).map(found), limits),
                 KeySelection::At(revision) if visible.clone().all(|it| store.knows_keys_at(it, revision)) => {
                     let names = visible.flat_map(|scope| store.names(scope, after));
-                    page_of(names.map(|key| Ok((key, entry_at(store, key, revision)?))), limits)
+                    page_of(
+                        names.map(|key| entry_at(store, &key, revision).map(|entry| (key.name, entry))),
+                        limits,
+                    )
                 }
                 KeySelection::At(_) => Err(KeyRejection::VersionGone(KeyRejection::name(scope.range.as_str()))),
             }
@@ -238,32 +241,32 @@ impl CallerRegistry {
 }
 
 /// A key that a list examines, with its entry if it has one.
-type Examined<'a> = Result<(&'a Key, Option<&'a Arc<KeyEntry>>), KeyRejection>;
+type Examined = Result<(KeyName, Option<Arc<KeyEntry>>), KeyRejection>;
 
 #[expect(clippy::unnecessary_wraps, reason = "the items of all lists have this type")]
-fn found(entry: &Arc<KeyEntry>) -> Examined<'_> {
-    Ok((&entry.key, Some(entry)))
+fn found(packed: &PackedEntry) -> Examined {
+    let entry = packed.unpack();
+    Ok((entry.key.name.clone(), Some(entry)))
 }
 
-fn page_of<'a>(
-    keys: impl Iterator<Item = Examined<'a>>,
-    (size, with_values): (usize, bool),
-) -> Result<KeyPage, KeyRejection> {
+fn page_of(keys: impl Iterator<Item = Examined>, (size, with_values): (usize, bool)) -> Result<KeyPage, KeyRejection> {
     let (mut page, mut len, mut last) = (KeyPage::default(), 0, None);
     for (count, examined) in keys.enumerate() {
         if page.entries.len() >= size.max(1) || len >= PAGE_LEN || count >= EXAMINED_PER_PAGE_MAX {
-            page.next = last.map(|key: &Key| key.name.clone());
+            page.next = last;
             break;
         }
-        let (key, entry) = examined?;
-        len += entry.map_or(0, |it| it.size() - if with_values { 0 } else { it.value.len() });
-        page.entries.extend(entry.cloned());
-        last = Some(key);
+        let (name, entry) = examined?;
+        len += entry
+            .as_ref()
+            .map_or(0, |it| it.size() - if with_values { 0 } else { it.value.len() });
+        page.entries.extend(entry);
+        last = Some(name);
     }
     Ok(page)
 }
 
-fn entry_at<'a>(store: &'a KeyStore, key: &Key, revision: Revision) -> Result<Option<&'a Arc<KeyEntry>>, KeyRejection> {
+fn entry_at(store: &KeyStore, key: &Key, revision: Revision) -> Result<Option<Arc<KeyEntry>>, KeyRejection> {
     match store.get_at(key, revision) {
         PastVersion::Known(entry) => Ok(entry),
         PastVersion::Held(_) | PastVersion::Gone => {

@@ -3,6 +3,7 @@
 //! See docs/adr/0034-keys.md.
 
 mod boundaries;
+mod entries;
 mod eviction;
 mod gaps;
 mod group;
@@ -18,11 +19,12 @@ use std::{ops::Bound, sync::Arc};
 use imbl::{OrdMap, OrdSet};
 use quorate_model::{
     LeaseId, LeaseTtl, LogTime, Revision, TokenId,
-    keys::{Deletion, HistoryDepth, Key, KeyEntry, KeyName, KeyScope, KeyVersion, LockDelay, StoreSize},
+    keys::{Deletion, HistoryDepth, Key, KeyEntry, KeyName, KeyScope, KeyVersion, LockDelay, PackedEntry, StoreSize},
 };
 
 use crate::token_shares::TokenShares;
 use boundaries::{Boundaries, PathSet};
+use entries::Entries;
 use gaps::Gaps;
 pub(crate) use gaps::{Gap, GapKind};
 pub(crate) use group::Group;
@@ -39,7 +41,7 @@ pub use write::{KeyRejection, KeyWrite, TransactionOutcome};
 /// Ephemeral entries, which exist only while they are held, are neither: they leave at most a mark.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct KeyStore {
-    entries: OrdMap<Key, Latest<KeyEntry>>,
+    entries: Entries,
     held: OrdSet<Key>,
     deletions: OrdMap<Key, Latest<Deletion>>,
     /// In each group, those of locks (`false`) come first.
@@ -130,8 +132,13 @@ pub struct KeyCounts {
 
 impl KeyStore {
     /// A key, if it exists.
-    pub fn get(&self, key: &Key) -> Option<&Arc<KeyEntry>> {
-        self.entries.get(key).map(|latest| &latest.version)
+    pub fn get(&self, key: &Key) -> Option<&PackedEntry> {
+        self.entries.get(key)
+    }
+
+    /// The same, unpacked.
+    pub fn entry(&self, key: &Key) -> Option<Arc<KeyEntry>> {
+        self.get(key).map(|packed| packed.unpack_as(key.clone()))
     }
 
     /// The keys of a scope that follow `after`, in order.
@@ -139,8 +146,9 @@ impl KeyStore {
         &'a self,
         scope: &'a KeyScope,
         after: Option<&KeyName>,
-    ) -> impl Iterator<Item = &'a Arc<KeyEntry>> + use<'a> {
-        within(&self.entries, scope, after).map(|(_, latest)| &latest.version)
+    ) -> impl Iterator<Item = &'a PackedEntry> + use<'a> {
+        let rest = self.entries.range(start(scope, after).as_ref());
+        rest.take_while(move |entry| entry.is_in(scope))
     }
 
     /// The same for the keys that are held. The cost does not depend on the number of other keys.
@@ -148,15 +156,15 @@ impl KeyStore {
         &'a self,
         scope: &'a KeyScope,
         after: Option<&KeyName>,
-    ) -> impl Iterator<Item = &'a Arc<KeyEntry>> + use<'a> {
+    ) -> impl Iterator<Item = &'a PackedEntry> + use<'a> {
         let held = self.held.range::<_, Key>((start(scope, after), Bound::Unbounded));
         held.take_while(|key| scope.contains(key))
             .filter_map(|key| self.get(key))
     }
 
     /// The keys of all namespaces from `first` on, in order.
-    pub(crate) fn entries_from(&self, first: Key) -> impl Iterator<Item = &Arc<KeyEntry>> {
-        self.entries.range::<_, Key>(first..).map(|(_, latest)| &latest.version)
+    pub(crate) fn entries_from<'a>(&'a self, first: &Key) -> impl Iterator<Item = &'a PackedEntry> + use<'a> {
+        self.entries.range(Bound::Included(first))
     }
 
     /// The prefixes with a depth of their own, in order.

@@ -44,7 +44,7 @@ pub struct KeyHolder {
     pub is_ephemeral: bool,
     /// Whether the holder is a session with neither a TTL nor checks, which keeps the lock if its process dies.
     pub never_ends: bool,
-    session_nonce: Option<Incarnation>,
+    pub(super) session_nonce: Option<Incarnation>,
 }
 
 /// When, by whom and why a key was changed.

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use async_recursion::async_recursion as boxed;
 use quorate_model::{
     ClusterAction, Consistency, FeatureLevel, Incarnation, Permission, Renewal, Revision,
-    keys::{ConsulSessionId, KeyAction, KeyEntry, KeyPermission, KeyScope, LockDelay},
+    keys::{ConsulSessionId, KeyAction, KeyPermission, KeyScope, LockDelay, PackedEntry},
 };
 use quorate_state::{
     Command, ConsulCommand, ConsulSession, LeaseRecord, Outcome, SessionGrant, State, StrictLease, Verb, VerbOutcome,
@@ -209,9 +209,9 @@ impl ReadableKeys {
     }
 
     /// Calls `read` with the keys of a scope that the caller may read, in order.
-    pub fn list<T>(&self, scope: &KeyScope, read: impl FnOnce(&mut dyn Iterator<Item = &KeyEntry>) -> T) -> T {
+    pub fn list<T>(&self, scope: &KeyScope, read: impl FnOnce(&mut dyn Iterator<Item = &PackedEntry>) -> T) -> T {
         let (store, visible) = (self.state.keys(), self.visible(scope));
-        read(&mut visible.iter().flat_map(|it| store.list(it, None)).map(Arc::as_ref))
+        read(&mut visible.iter().flat_map(|it| store.list(it, None)))
     }
 
     /// The last change of those keys, or a later revision. None if finding it takes more than `examined_max` steps.

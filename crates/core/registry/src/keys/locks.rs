@@ -78,7 +78,7 @@ impl CallerRegistry {
         self.confirm(&self.shared.deadline(Duration::MAX)).await;
         sleep(delay).await;
         let is_taken = |state: &State| {
-            let is_held = state.keys().get(key).is_some_and(|entry| entry.holder.is_some());
+            let is_held = state.keys().get(key).is_some_and(|entry| entry.holder().is_some());
             (is_held || state.awaits_lapse(key)) && state.strict_lease(lease).is_some()
         };
         let mut interval = CHECK_INTERVAL_MIN;

@@ -3,10 +3,7 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use quorate_consensus::Consensus;
-use quorate_model::{
-    Consistency, Epoch, Permission, ResetReason, ResumePoint, Revision,
-    keys::{KeyScope, KeyVersion},
-};
+use quorate_model::{Consistency, Epoch, Permission, ResetReason, ResumePoint, Revision, keys::KeyScope};
 use quorate_state::Rejection;
 use quorate_watch::{AckBeyondSent, KeyPart, KeySession, KeyTarget, KeyUpdate};
 use tokio::time::Interval;
@@ -200,7 +197,7 @@ impl KeyWatch {
         let state = self.consensus.view();
         let epoch = state.cluster().map_or(Epoch::ZERO, |cluster| cluster.epoch);
         let entries = (self.target.visible.iter()).flat_map(|scope| state.keys().list(scope, None));
-        let keys = entries.cloned().map(KeyVersion::Put).collect();
+        let keys = entries.cloned().collect();
         let is_sent = self.session.send_state((epoch, state.revision()), reason, keys);
         is_sent
             .then_some(())

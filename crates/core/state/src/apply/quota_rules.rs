@@ -100,7 +100,8 @@ fn check_instances(before: &mut State, after: &State, keys: &[&InstanceKey]) -> 
 /// Judges the net effect of planned writes of keys.
 pub(super) fn check_keys(state: &State, writes: &BTreeMap<Key, Option<Arc<KeyEntry>>>) -> Result<(), Rejection> {
     state.quotas().check(writes.iter().filter_map(|(key, new)| {
-        let (old, new) = (state.keys().get(key).map(Arc::as_ref), new.as_deref());
+        let stored = state.keys().entry(key);
+        let (old, new) = (stored.as_deref(), new.as_deref());
         let change = UsageChange::of_key(key, old, new);
         let is_exempt = change.added_bytes() > 0 && old.zip(new).is_some_and(|(old, new)| is_release(state, old, new));
         (!is_exempt).then_some(change)

@@ -5,7 +5,7 @@ use std::{cmp::Ordering, iter, sync::Arc};
 use quorate_model::{
     NamespaceName, Revision,
     keys::{
-        Deletion, HistoryDepth, Key, KeyEntry, KeyName, KeyPrefix, KeyScope, KeyVersion, Stamp,
+        Deletion, HistoryDepth, Key, KeyEntry, KeyName, KeyPrefix, KeyScope, KeyVersion, PackedEntry, Stamp,
         limits::{CHANGES_MAX, DELETIONS_MAX, HISTORY_LEN_MAX},
     },
 };
@@ -22,12 +22,12 @@ use super::{
 const WITHOUT_HISTORY: &str = "vault/";
 
 /// A key at an earlier revision.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum PastVersion<'a> {
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum PastVersion {
     /// Its entry at that time; none if it did not exist.
-    Known(Option<&'a Arc<KeyEntry>>),
+    Known(Option<Arc<KeyEntry>>),
     /// It was held, and the history has no versions of held keys. This is its entry before the acquisition.
-    Held(Option<&'a Arc<KeyEntry>>),
+    Held(Option<Arc<KeyEntry>>),
     /// The version was dropped.
     Gone,
 }
@@ -38,10 +38,10 @@ fn is_held(version: &KeyVersion) -> bool {
 
 impl KeyStore {
     /// A key as it was at a revision.
-    pub fn get_at(&self, key: &Key, revision: Revision) -> PastVersion<'_> {
+    pub fn get_at(&self, key: &Key, revision: Revision) -> PastVersion {
         let entry = self.entries.get(key);
-        if let Some(entry) = entry.filter(|entry| entry.version.revision() <= revision) {
-            return PastVersion::Known(Some(&entry.version));
+        if let Some(entry) = entry.filter(|entry| entry.revision() <= revision) {
+            return PastVersion::Known(Some(entry.unpack_as(key.clone())));
         }
         let deletion = self.deletions.get(key);
         if deletion.is_some_and(|deletion| deletion.version.stamp.revision <= revision) {
@@ -52,9 +52,9 @@ impl KeyStore {
             && found == key
         {
             return if revision < *replaced_at {
-                PastVersion::Known(version.entry())
+                PastVersion::Known(version.entry().cloned())
             } else {
-                PastVersion::Held(version.entry())
+                PastVersion::Held(version.entry().cloned())
             };
         }
         if self.since(key).is_some_and(|since| since <= revision)
@@ -70,7 +70,7 @@ impl KeyStore {
     /// The revision of the first version of a key that exists, or whose deletion is remembered.
     pub(super) fn since(&self, key: &Key) -> Option<Revision> {
         let deleted = self.deletions.get(key).map(|latest| latest.since);
-        deleted.or_else(|| self.entries.get(key).map(|latest| latest.since))
+        deleted.or_else(|| self.entries.get(key).map(|packed| packed.history().0))
     }
 
     /// Whether [`KeyStore::names`] contains all keys that a scope had at a revision.
@@ -79,13 +79,11 @@ impl KeyStore {
     }
 
     /// The existing and the deleted keys of a scope that follow `after`, in order.
-    pub fn names<'a>(
-        &'a self,
-        scope: &'a KeyScope,
-        after: Option<&KeyName>,
-    ) -> impl Iterator<Item = &'a Key> + use<'a> {
-        let mut existing = within(&self.entries, scope, after).map(|(key, _)| key).peekable();
-        let mut deleted = within(&self.deletions, scope, after).map(|(key, _)| key).peekable();
+    pub fn names<'a>(&'a self, scope: &'a KeyScope, after: Option<&KeyName>) -> impl Iterator<Item = Key> + use<'a> {
+        let mut existing = self.list(scope, after).map(PackedEntry::key).peekable();
+        let mut deleted = within(&self.deletions, scope, after)
+            .map(|(key, _)| key.clone())
+            .peekable();
         iter::from_fn(
             move || match existing.peek().zip(deleted.peek()).map(|(a, b)| a.cmp(b)) {
                 Some(Ordering::Greater) => deleted.next(),
@@ -97,7 +95,7 @@ impl KeyStore {
 
     /// All versions of a key, the newest first.
     pub fn versions(&self, key: &Key) -> Vec<KeyVersion> {
-        let entry = self.get(key).cloned().map(KeyVersion::Put);
+        let entry = self.entry(key).map(KeyVersion::Put);
         let deletion = self.deletions.get(key).map(|latest| Arc::clone(&latest.version));
         let earlier = self
             .earlier_versions(key)
@@ -131,7 +129,7 @@ impl KeyStore {
     /// `ceiling` is the [`KeyStore::history_ceiling`] from before the transaction.
     pub(crate) fn write(&mut self, key: &Key, entry: Option<Arc<KeyEntry>>, stamp: &Stamp, ceiling: u64) -> KeyVersion {
         let now = stamp.revision;
-        let replaced = self.remove_entry(key);
+        let replaced = self.uncount_entry(key);
         if entry.is_none() && replaced.as_ref().is_some_and(|old| old.version.is_ephemeral()) {
             self.mark_deletion(key, now);
         }
@@ -174,10 +172,13 @@ impl KeyStore {
                 self.insert_deletion(deletion(), first, is_lock);
             }
         }
-        let Some(entry) = entry else {
+        let Some(mut entry) = entry else {
+            self.entries.set(key, None);
             return KeyVersion::Deleted(deletion());
         };
-        self.insert_entry(Arc::clone(&entry), since, is_lock);
+        let packed = self.insert_entry(Arc::clone(&entry), since, is_lock);
+        // The history of watches must not retain a second copy of the value.
+        Arc::make_mut(&mut entry).value = packed.shared_value();
         KeyVersion::Put(entry)
     }
 
@@ -260,8 +261,10 @@ impl KeyStore {
 
     /// Whether a version has a value that was replaced, and that its key may not keep.
     pub fn is_erased(&self, version: &KeyVersion) -> bool {
-        let is_replaced =
-            |entry: &Arc<KeyEntry>| self.get(&entry.key).is_none_or(|current| current.value != entry.value);
+        let is_replaced = |entry: &Arc<KeyEntry>| {
+            self.get(&entry.key)
+                .is_none_or(|current| *current.value() != *entry.value)
+        };
         self.depth_of(version.key()) == HistoryDepth::NONE && version.entry().is_some_and(is_replaced)
     }
 

@@ -3,7 +3,7 @@
 
 use quorate_model::{
     NamespaceName, Revision,
-    keys::{Key, KeyScope},
+    keys::{Key, KeyScope, PackedEntry},
 };
 
 use super::{KeyStore, Settings, within};
@@ -20,7 +20,7 @@ impl KeyStore {
         {
             return Some(entry.revision());
         }
-        let written = self.list(scope, None).map(|entry| entry.revision());
+        let written = self.list(scope, None).map(PackedEntry::revision);
         let deleted = within(&self.deletions, scope, None).map(|(_, latest)| latest.version.stamp.revision);
         let marked = within(&self.marks, scope, None).map(|(_, revision)| *revision);
         let gaps = self.lost.of_scope(scope).chain(self.skipped.of_scope(scope));

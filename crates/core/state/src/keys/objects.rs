@@ -5,7 +5,7 @@ use std::{ops::Bound, sync::Arc};
 use bytes::Bytes;
 use quorate_model::{
     Revision,
-    keys::{Deletion, HistoryDepth, Key, KeyEntry, KeyPattern, KeyScope, KeyVersion},
+    keys::{Deletion, HistoryDepth, Key, KeyEntry, KeyPattern, KeyScope, KeyVersion, PackedEntry},
 };
 
 use super::{
@@ -50,10 +50,8 @@ impl KeyStore {
             .depths
             .into_iter()
             .map(|(scope, depth)| KeyObject::Depth(scope, depth));
-        let entries = self
-            .entries
-            .into_iter()
-            .map(|(_, latest)| latest.object(KeyVersion::Put));
+        let entries = self.entries.into_all();
+        let entries = entries.map(|packed| Latest::unpack(&packed, packed.key()).object(KeyVersion::Put));
         let deletions = self.deletions.into_iter().map(|(_, it)| it.object(KeyVersion::Deleted));
         let history = self.history.into_iter();
         let history = history.map(|(_, (version, at))| KeyObject::Version(version, Place::Replaced { at }));
@@ -79,7 +77,9 @@ impl KeyStore {
                 return self.isolates_prefixes && gap.until <= now && self.restore_gap(kind, path, gap);
             }
             KeyObject::Version(version, place) if self.is_free(&version, place, now) => match (version, place) {
-                (KeyVersion::Put(entry), Place::Latest { since, is_lock }) => self.insert_entry(entry, since, is_lock),
+                (KeyVersion::Put(entry), Place::Latest { since, is_lock }) => {
+                    self.insert_entry(entry, since, is_lock);
+                }
                 (KeyVersion::Deleted(deletion), Place::Latest { since, is_lock }) => {
                     self.insert_deletion(deletion, since, is_lock);
                 }
@@ -154,14 +154,15 @@ impl KeyStore {
     fn is_free(&self, version: &KeyVersion, place: Place, now: Revision) -> bool {
         let (key, revision) = (version.key(), version.stamp().revision);
         let exists = match (version, place) {
-            (KeyVersion::Put(_), Place::Latest { .. }) => self.entries.contains_key(key),
+            (KeyVersion::Put(_), Place::Latest { .. }) => self.entries.get(key).is_some(),
             (KeyVersion::Deleted(_), Place::Latest { .. }) => self.deletions.contains_key(key),
             (_, Place::Replaced { .. }) => self.history.contains_key(&(key.clone(), revision)),
         };
         !exists && revision <= now
     }
 
-    pub(super) fn insert_entry(&mut self, version: Arc<KeyEntry>, since: Revision, is_lock: bool) {
+    pub(super) fn insert_entry(&mut self, version: Arc<KeyEntry>, since: Revision, is_lock: bool) -> PackedEntry {
+        let packed = PackedEntry::new(&version, since, is_lock);
         let key = version.key.clone();
         self.len += version.size() as u64;
         if version.holder.is_some() {
@@ -174,11 +175,13 @@ impl KeyStore {
             is_lock,
         };
         self.add(latest.object(KeyVersion::Put));
-        self.entries.insert(key, latest);
+        self.entries.set(&key, Some(packed.clone()));
+        packed
     }
 
-    pub(super) fn remove_entry(&mut self, key: &Key) -> Option<Latest<KeyEntry>> {
-        let latest = self.entries.remove(key)?;
+    /// Subtracts an entry from the indexes, the sizes and the hash. The caller has to replace or remove it in `entries`.
+    pub(super) fn uncount_entry(&mut self, key: &Key) -> Option<Latest<KeyEntry>> {
+        let latest = Latest::unpack(self.entries.get(key)?, key.clone());
         self.len -= latest.version.size() as u64;
         if latest.version.holder.is_some() {
             self.held.remove(key);
@@ -304,6 +307,17 @@ impl<T> Latest<T> {
     fn object(&self, wrap: fn(Arc<T>) -> KeyVersion) -> KeyObject {
         let (since, is_lock) = (self.since, self.is_lock);
         KeyObject::Version(wrap(Arc::clone(&self.version)), Place::Latest { since, is_lock })
+    }
+}
+
+impl Latest<KeyEntry> {
+    fn unpack(packed: &PackedEntry, key: Key) -> Self {
+        let (since, is_lock) = packed.history();
+        Self {
+            version: packed.unpack_as(key),
+            since,
+            is_lock,
+        }
     }
 }
 

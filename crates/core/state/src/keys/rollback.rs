@@ -1,5 +1,7 @@
 //! What a rollback does with a key.
 
+use std::sync::Arc;
+
 use quorate_model::{
     Revision,
     keys::{HistoryDepth, Key, KeyEntry, KeyName, KeyScope},
@@ -14,11 +16,11 @@ const LOCK_FLAGS: [u64; 2] = [0x2ddc_cbc0_58a5_0c18, 0xe0f6_9a2b_aa41_4de0];
 const LISTED_MAX: usize = 1_000;
 
 /// The effect of a rollback on a key.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Undo<'a> {
+#[derive(Debug, Clone)]
+pub(crate) enum Undo {
     Keep,
     Skip,
-    Write(&'a KeyEntry),
+    Write(Arc<KeyEntry>),
     Delete,
 }
 
@@ -54,7 +56,7 @@ impl KeyStore {
         (scope, to): (&KeyScope, Revision),
         key: &Key,
         current: Option<&KeyEntry>,
-    ) -> Result<Undo<'_>, KeyRejection> {
+    ) -> Result<Undo, KeyRejection> {
         if current.is_some_and(|entry| entry.holder.is_some()) {
             return Ok(Undo::Skip);
         }
@@ -64,12 +66,12 @@ impl KeyStore {
             }
             return Err(KeyRejection::VersionGone(KeyRejection::name(key.name.as_str())));
         };
-        let wanted = wanted.map(|entry| &**entry).filter(|entry| !entry.is_ephemeral());
-        if current.map(|it| (it.flags, &it.value)) == wanted.map(|it| (it.flags, &it.value)) {
+        let wanted = wanted.filter(|entry| !entry.is_ephemeral());
+        if current.map(|it| (it.flags, &it.value)) == wanted.as_ref().map(|it| (it.flags, &it.value)) {
             return Ok(Undo::Keep);
         }
         // A semaphore lists its holders in a key that is not held. An earlier list would admit too many.
-        if self.isolates_prefixes && current.or(wanted).is_some_and(has_lock_flags) {
+        if self.isolates_prefixes && current.or(wanted.as_deref()).is_some_and(has_lock_flags) {
             return Ok(Undo::Skip);
         }
         // Without a history, no later rollback could bring the current value back.
@@ -97,9 +99,9 @@ impl KeyStore {
             let next = key.name.as_str().as_bytes().get(prefix.len()).copied();
             has_folder |= next.is_none_or(|next| next == b'/');
             preview.matched += 1;
-            let (list, changed) = match self.undo((scope, to), key, self.get(key).map(|entry| &**entry))? {
+            let (list, changed) = match self.undo((scope, to), &key, self.entry(&key).as_deref())? {
                 Undo::Keep => continue,
-                Undo::Skip if self.get(key).is_none() => (&mut absent, 0),
+                Undo::Skip if self.get(&key).is_none() => (&mut absent, 0),
                 Undo::Skip => (&mut preview.skipped_keys, 0),
                 Undo::Write(_) => (&mut preview.written_keys, 1),
                 Undo::Delete => {
@@ -130,7 +132,8 @@ impl KeyStore {
 
     /// Whether the history shows that a write without a lock has replaced a value of the key.
     fn was_overwritten(&self, key: &Key) -> bool {
-        let mut next = self.get(key).filter(|entry| entry.holder.is_none());
+        let current = self.entry(key);
+        let mut next = current.as_ref().filter(|entry| entry.holder.is_none());
         for (_, (version, replaced_at)) in self.earlier_versions(key).rev() {
             let is_data = version.entry().is_some_and(|entry| !has_lock_flags(entry));
             if is_data && next.is_some_and(|entry| entry.revision() == *replaced_at) {
@@ -147,20 +150,21 @@ impl KeyStore {
     fn was_locked(&self, key: &Key) -> bool {
         let mut earlier = self.earlier_versions(key).rev().map(|(_, replaced)| replaced);
         let last = if let Some(entry) = self.entries.get(key) {
-            if entry.is_lock || entry.version.holder.is_some() {
+            let (_, is_lock) = entry.history();
+            if is_lock || entry.holder().is_some() {
                 return true;
             }
-            Some(&entry.version)
+            Some(entry.unpack_as(key.clone()))
         } else if let Some(deletion) = self.deletions.get(key) {
             let deleted = earlier.next();
             if deletion.is_lock || deleted.is_some_and(|(_, at)| *at != deletion.version.stamp.revision) {
                 return true;
             }
-            deleted.and_then(|(version, _)| version.entry())
+            deleted.and_then(|(version, _)| version.entry().cloned())
         } else {
             None
         };
-        last.is_some_and(|last| has_lock_flags(last) || earlier.next().is_some_and(|(_, at)| *at != last.revision()))
+        last.is_some_and(|last| has_lock_flags(&last) || earlier.next().is_some_and(|(_, at)| *at != last.revision()))
     }
 
     /// Whether the rollback of a prefix that has lost no keys continues although the version of this key is gone.

@@ -63,10 +63,14 @@ impl Usage {
 
     /// The usage of a key, with the bytes that count towards the size of the store.
     pub fn of_key(entry: &KeyEntry) -> Self {
+        Self::of_key_size(entry.size())
+    }
+
+    pub(crate) fn of_key_size(size: usize) -> Self {
         Self {
             instances: 0,
             keys: 1,
-            bytes: entry.size() as u64,
+            bytes: size as u64,
         }
     }
 

@@ -76,10 +76,11 @@ impl State {
     /// Writes or deletes a key, and records which lease holds it.
     pub(crate) fn write_key(&mut self, key: &Key, entry: Option<Arc<KeyEntry>>, stamp: &Stamp, ceiling: u64) -> Event {
         self.observe_key(key, entry.as_deref(), stamp);
-        self.quotas
-            .count_key(self.keys.get(key).map(Arc::as_ref), entry.as_deref());
-        let lease_of = |entry: Option<&Arc<KeyEntry>>| Some(entry?.holder?.lease);
-        let (old, new) = (lease_of(self.keys.get(key)), lease_of(entry.as_ref()));
+        if !self.quotas.is_empty() {
+            self.quotas.count_key(self.keys.entry(key).as_deref(), entry.as_deref());
+        }
+        let old = self.keys.get(key).and_then(|old| Some(old.holder()?.lease));
+        let new = entry.as_ref().and_then(|new| Some(new.holder?.lease));
         if let Some(id) = old.filter(|_| old != new) {
             self.leases.set_held(id, key, false);
         }

@@ -3,7 +3,7 @@
 use quorate_model::{
     Availability, Filter, Health, Instance, Mismatch,
     envelope::DecodeError,
-    keys::{HistoryDepth, Key, KeyEntry, Stamp},
+    keys::{HistoryDepth, Key, KeyEntry, PackedEntry, Stamp},
     traffic::Impairment,
 };
 
@@ -87,12 +87,12 @@ impl State {
             kind: match (old, new) {
                 (_, None) => KeyChangeKind::Deleted,
                 (None, Some(_)) => KeyChangeKind::Created,
-                (Some(old), Some(new)) if old.flags == new.flags && old.value == new.value => KeyChangeKind::Touched,
+                (Some(old), Some(new)) if old.has_content_of(new) => KeyChangeKind::Touched,
                 (Some(_), Some(_)) => KeyChangeKind::Changed,
             },
             stamp: stamp.clone(),
             has_history: self.keys.depth_of(key) != HistoryDepth::NONE,
-            holder_before: old.and_then(|it| it.holder).map(|holder| holder.lease),
+            holder_before: old.and_then(PackedEntry::holder).map(|holder| holder.lease),
             holder_after: new.and_then(|it| it.holder).map(|holder| holder.lease),
             is_lock_lost: false,
         });

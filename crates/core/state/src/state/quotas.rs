@@ -41,8 +41,8 @@ impl State {
         let prefix = KeyPrefix::try_from(pattern.parts()[1].0).unwrap_or_default();
         let entries = self
             .keys
-            .entries_from(KeyScope::new(first_namespace(pattern), prefix).first());
-        let rows = entries.map(|it| (it.key.namespace.as_str(), it.key.name.as_str(), Usage::of_key(it)));
+            .entries_from(&KeyScope::new(first_namespace(pattern), prefix).first());
+        let rows = entries.map(|it| (it.namespace(), it.name(), Usage::of_key_size(it.size())));
         select(pattern, rows)
     }
 

@@ -235,12 +235,12 @@ impl Store {
         self.run(acquire(key, lease)).token
     }
 
-    fn entry(&self, name: &str) -> Option<&Arc<KeyEntry>> {
-        self.state.keys().get(&key(name))
+    fn entry(&self, name: &str) -> Option<Arc<KeyEntry>> {
+        self.state.keys().entry(&key(name))
     }
 
     fn text(&self, name: &str) -> Option<&str> {
-        self.entry(name).map(|entry| text_of(entry))
+        Some(str::from_utf8(self.state.keys().get(&key(name))?.value()).unwrap())
     }
 
     fn holder(&self, name: &str) -> Option<LeaseId> {

@@ -237,9 +237,9 @@ fn recount(state: &State, pattern: &str) -> Usage {
     let instances = instances.filter(|it| is_match(pattern, it.key().namespace.as_str(), it.key().service.as_str()));
     let scopes = NAMESPACES.map(|namespace| KeyScope::new(namespace.parse().unwrap(), prefix("")));
     let keys = scopes.iter().flat_map(|scope| state.keys().list(scope, None));
-    let keys = keys.filter(|it| is_match(pattern, it.key.namespace.as_str(), it.key.name.as_str()));
+    let keys = keys.filter(|it| is_match(pattern, it.namespace(), it.name()));
     (instances.map(|it| Usage::of_instance(it)))
-        .chain(keys.map(|it| Usage::of_key(it)))
+        .chain(keys.map(|it| Usage::of_key(&it.unpack())))
         .sum()
 }
 

@@ -4,11 +4,14 @@ use std::sync::Arc;
 
 use quorate_model::{
     Epoch, ResetReason, ResumePoint, Revision,
-    keys::{KeyPattern, KeyScope, KeyVersion},
+    keys::{KeyPattern, KeyScope, KeyVersion, PackedEntry},
 };
 use tokio::sync::Notify;
 
-use super::{KeyUpdate, watcher::KeyWatcher};
+use super::{
+    KeyUpdate,
+    watcher::{KeyWatcher, Unsent},
+};
 use crate::{AckBeyondSent, Hub, Watcher};
 
 /// The keys that a client watches.
@@ -91,11 +94,11 @@ impl KeySession {
     /// Sends the visible keys of a state that was loaded after [`KeyUpdate::NeedsState`]. Returns false if too many
     /// states are being sent.
     #[must_use]
-    pub fn send_state(&self, at: (Epoch, Revision), reason: ResetReason, keys: Vec<KeyVersion>) -> bool {
+    pub fn send_state(&self, at: (Epoch, Revision), reason: ResetReason, keys: Vec<PackedEntry>) -> bool {
         let now = self.hub.now();
         let has_capacity = self.hub.keys().reserve(self.number, keys.capacity(), now);
         if has_capacity {
-            self.with_watcher(|watcher| watcher.send(at, Some(reason), keys, now));
+            self.with_watcher(|watcher| watcher.send(at, Some(reason), Unsent::State(keys.into()), now));
         }
         has_capacity
     }

@@ -9,7 +9,7 @@ use futures::FutureExt as _;
 use proptest::prelude::*;
 use quorate_model::{
     Epoch, NamespaceName, ResetReason, ResumePoint, Revision,
-    keys::{Comment, Deletion, Key, KeyEntry, KeyName, KeyPrefix, KeyScope, KeyVersion, Stamp, Value},
+    keys::{Comment, Deletion, Key, KeyEntry, KeyName, KeyPrefix, KeyScope, KeyVersion, PackedEntry, Stamp, Value},
 };
 
 use super::{Awaited, KeySession, KeyTarget, KeyUpdate, STALLED_AFTER, index::ScopeIndex, watcher::EXAMINED_MAX};
@@ -136,7 +136,8 @@ impl Client {
                 None => return,
                 Some(KeyUpdate::Searching) => {}
                 Some(KeyUpdate::NeedsState(reason)) => {
-                    let keys = store.keys_in(&self.scope);
+                    let pack = |it: &KeyVersion| PackedEntry::new(it.entry().unwrap(), Revision::ZERO, false);
+                    let keys = store.keys_in(&self.scope).iter().map(pack).collect();
                     assert!(self.session.send_state((EPOCH, store.revision()), reason, keys));
                 }
                 Some(KeyUpdate::Progress(_, revision)) => self.session.acknowledge(revision).unwrap(),

@@ -2,7 +2,10 @@
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use quorate_model::{Epoch, ResetReason, Revision, keys::KeyVersion};
+use quorate_model::{
+    Epoch, ResetReason, Revision,
+    keys::{KeyVersion, PackedEntry},
+};
 use tokio::sync::Notify;
 
 use super::{History, KeyTarget};
@@ -68,8 +71,15 @@ struct Outgoing {
     revision: Revision,
     reset: Option<ResetReason>,
     parts_sent: u32,
-    rest: VecDeque<KeyVersion>,
+    rest: Unsent,
     read_at: Duration,
+}
+
+/// The versions that remain to be sent. Those of a state share the memory of the store until then.
+#[derive(Debug)]
+pub(super) enum Unsent {
+    State(VecDeque<PackedEntry>),
+    Changes(VecDeque<KeyVersion>),
 }
 
 impl KeyWatcher {
@@ -128,7 +138,7 @@ impl KeyWatcher {
         &mut self,
         (epoch, revision): (Epoch, Revision),
         reset: Option<ResetReason>,
-        versions: Vec<KeyVersion>,
+        rest: Unsent,
         now: Duration,
     ) {
         self.cursor = revision;
@@ -137,7 +147,7 @@ impl KeyWatcher {
             revision,
             reset,
             parts_sent: 0,
-            rest: versions.into(),
+            rest,
             read_at: now,
         });
     }
@@ -181,12 +191,35 @@ impl KeyWatcher {
             let selected = self.target.select(changes);
             if !selected.is_empty() {
                 self.pending = (*revision < last).then_some((*revision, last));
-                return self.send((history.epoch, *revision), None, selected, now);
+                return self.send((history.epoch, *revision), None, Unsent::Changes(selected.into()), now);
             }
             if pause_at == Some(*revision) {
                 self.pending = Some((*revision, last));
                 return;
             }
+        }
+    }
+}
+
+impl Unsent {
+    fn pop_front(&mut self) -> Option<KeyVersion> {
+        match self {
+            Self::State(entries) => entries.pop_front().map(|packed| KeyVersion::Put(packed.unpack())),
+            Self::Changes(versions) => versions.pop_front(),
+        }
+    }
+
+    fn capacity(&self) -> usize {
+        match self {
+            Self::State(entries) => entries.capacity(),
+            Self::Changes(versions) => versions.capacity(),
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        match self {
+            Self::State(entries) => entries.is_empty(),
+            Self::Changes(versions) => versions.is_empty(),
         }
     }
 }

@@ -10,7 +10,7 @@ use http::{
 };
 use quorate_model::{
     NamespaceName, Revision,
-    keys::{KeyEntry, KeyPrefix, KeyScope},
+    keys::{KeyPrefix, KeyScope, PackedEntry},
 };
 use quorate_registry::ReadableKeys;
 use quorate_state::ConsulEntry;
@@ -57,7 +57,7 @@ pub(crate) async fn get(call: Arc<Call>) -> Result<Response, Refusal> {
     };
     let Current { keys, header, index } = blocking::query(&call, &Target::Keys(scope.clone()), options).await?;
     let first = keys.list(&scope, |entries| {
-        entries.next().map(|entry| entry.value.bytes().clone())
+        entries.next().map(|entry| entry.shared_value().bytes().clone())
     });
     let response = match (first, shape) {
         (None, _) if shape != Shape::Names || !call.argument.is_empty() => StatusCode::NOT_FOUND.into_response(),
@@ -81,8 +81,8 @@ pub(crate) async fn get(call: Arc<Call>) -> Result<Response, Refusal> {
 }
 
 fn is_short(keys: &ReadableKeys, scope: &KeyScope, shape: Shape) -> bool {
-    let value_len = |entry: &KeyEntry| if shape == Shape::Names { 0 } else { entry.value.len() };
-    let len = |entry: &KeyEntry| ENTRY_LEN + entry.key.name.as_str().len() + value_len(entry);
+    let value_len = |entry: &PackedEntry| if shape == Shape::Names { 0 } else { entry.value().len() };
+    let len = |entry: &PackedEntry| ENTRY_LEN + entry.name().len() + value_len(entry);
     let examined = SHORT_LEN_MAX / ENTRY_LEN + 1;
     keys.list(scope, |entries| entries.take(examined).map(len).sum::<usize>()) <= SHORT_LEN_MAX
 }
@@ -125,16 +125,16 @@ fn render(call: &Call, keys: &ReadableKeys, scope: &KeyScope, shape: Shape) -> R
         let separator = (call.parameters.get("separator")).or(call.parameters.get("seperator"));
         let separator = separator.unwrap_or_default();
         let encoded = keys.list(scope, |entries| {
-            let all = entries.map(|entry| entry.key.name.as_str());
+            let all = entries.map(PackedEntry::name);
             call.encode(&json::list(top_names(all, call.argument.len(), separator)))
         });
         return encoded.map_err(too_long);
     }
     // A tree that is far too large is refused without taking memory.
-    let least_len = |entry: &KeyEntry| ENTRY_JSON_LEN_MIN + entry.key.name.as_str().len() + entry.value.len() * 4 / 3;
+    let least_len = |entry: &PackedEntry| ENTRY_JSON_LEN_MIN + entry.name().len() + entry.value().len() * 4 / 3;
     json::check_len(keys.list(scope, |entries| entries.map(least_len).sum())).map_err(too_long)?;
     let encoded = keys.list(scope, |entries| {
-        let all = entries.map(|entry| EntryJson::from(ConsulEntry::from(entry)));
+        let all = entries.map(|entry| EntryJson::from(ConsulEntry::from(&*entry.unpack())));
         call.encode(&json::list(all))
     });
     encoded.map_err(too_long)

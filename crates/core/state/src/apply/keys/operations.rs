@@ -1,11 +1,11 @@
 //! Plans the operations of a transaction, and checks its conditions and the limits.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use quorate_model::{
     FeatureLevel, Revision,
     keys::{
-        Comment, Key, KeyAction, KeyEntry, KeyName, KeyPermission, KeyScope, Operation, Requires, Stamp,
+        Comment, Key, KeyAction, KeyEntry, KeyName, KeyPermission, KeyScope, Operation, PackedEntry, Requires, Stamp,
         TransactionParts, Value,
         limits::{CHANGES_MAX, DEPTH_RULES_MAX, DEPTH_RULES_PER_GROUP_MAX},
     },
@@ -99,7 +99,7 @@ impl Planner<'_> {
                 Requires::Revision(revision) => entry.is_some_and(|entry| entry.revision() == revision),
                 Requires::Token(token) => {
                     self.owned.insert(name);
-                    entry.and_then(|entry| entry.holder).is_some_and(|it| it.token == token)
+                    entry.and_then(PackedEntry::holder).is_some_and(|it| it.token == token)
                 }
             };
             if !holds {
@@ -107,7 +107,7 @@ impl Planner<'_> {
                 if matches!(required, Requires::Token(_)) {
                     return Err(KeyRejection::LockLost(key).into());
                 }
-                let current = entry.map(|entry| entry.revision());
+                let current = entry.map(PackedEntry::revision);
                 return Err(KeyRejection::ConditionFailed { index, key, current }.into());
             }
         }
@@ -128,7 +128,7 @@ impl Planner<'_> {
                 if !self.owned.contains(&key.name) {
                     self.break_lock(&key, self.transaction.force)?;
                 }
-                let stored = state.keys().get(&key).map(|entry| entry.revision());
+                let stored = state.keys().get(&key).map(PackedEntry::revision);
                 self.plan.outcome.revision = self.plan.outcome.revision.max(stored.unwrap_or_default());
                 self.put(key, value, *flags);
             }
@@ -141,7 +141,7 @@ impl Planner<'_> {
             }
             Operation::Release { lease, token, .. } => self.plan.release(state, scope.first(), *lease, *token)?,
             Operation::Break(_) => {
-                if let Some(holder) = self.plan.get(state, &scope.first()).and_then(|entry| entry.holder) {
+                if let Some(holder) = self.plan.holder(state, &scope.first()) {
                     self.plan.free_all(state, holder.lease, false);
                 }
             }
@@ -155,7 +155,7 @@ impl Planner<'_> {
     fn put(&mut self, key: Key, value: &Value, flags: u64) {
         let new = || KeyEntry::new(key.clone(), Value::default(), self.plan.stamp.clone());
         let current = self.plan.get(self.state, &key);
-        let mut entry = current.as_deref().cloned().unwrap_or_else(new);
+        let mut entry = current.map_or_else(new, Arc::unwrap_or_clone);
         (entry.value, entry.flags) = (value.clone(), flags);
         self.plan.set(self.state, key, Some(entry));
     }
@@ -163,7 +163,7 @@ impl Planner<'_> {
     /// Before a write: ends the lease that holds the key, or rejects the write. A lock that this transaction has acquired
     /// is its own, and that of a session is advisory.
     fn break_lock(&mut self, key: &Key, may_break: bool) -> Result<(), Rejection> {
-        let holder = self.plan.get(self.state, key).and_then(|entry| entry.holder);
+        let holder = self.plan.holder(self.state, key);
         match holder.filter(|holder| holder.token != self.plan.stamp.revision && holder.session().is_none()) {
             Some(holder) if may_break => self.plan.free_all(self.state, holder.lease, false),
             Some(holder) => return Err(held(key, holder)),
@@ -174,7 +174,7 @@ impl Planner<'_> {
 
     fn delete(&mut self, scope: &KeyScope) -> Result<(), Rejection> {
         let (store, may_break) = (self.state.keys(), self.transaction.force || scope.range.is_prefix());
-        let stored = store.list(scope, None).map(|entry| entry.key.clone());
+        let stored = store.list(scope, None).map(PackedEntry::key);
         for key in self.plan.planned_in(scope).into_iter().chain(stored) {
             self.examine(0)?;
             if self.must_stop()? {
@@ -204,18 +204,18 @@ impl Planner<'_> {
         let mut others = self.plan.planned_in(scope);
         others.extend((!scope.range.is_prefix()).then(|| scope.first()));
         let stored = store.names(scope, None).filter(|key| !others.contains(key));
-        for key in others.iter().chain(stored) {
-            let current = self.plan.get(self.state, key);
+        for key in others.iter().cloned().chain(stored) {
+            let current = self.plan.get(self.state, &key);
             self.examine(current.as_ref().map_or(0, |entry| entry.value.len()))?;
-            if forgotten > 0 && store.has_skipped_gap(key, to) {
+            if forgotten > 0 && store.has_skipped_gap(&key, to) {
                 forgotten -= 1;
             }
-            match store.undo((scope, to), key, current.as_deref())? {
+            match store.undo((scope, to), &key, current.as_deref())? {
                 Undo::Skip => self.plan.outcome.skipped += 1,
-                Undo::Write(wanted) if !self.must_stop()? => self.put(key.clone(), &wanted.value, wanted.flags),
+                Undo::Write(wanted) if !self.must_stop()? => self.put(key, &wanted.value, wanted.flags),
                 Undo::Delete if !self.must_stop()? => {
                     deleted += 1;
-                    self.plan.set(self.state, key.clone(), None);
+                    self.plan.set(self.state, key, None);
                 }
                 Undo::Keep | Undo::Write(_) | Undo::Delete => {}
             }

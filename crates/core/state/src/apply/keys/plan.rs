@@ -7,7 +7,7 @@ use std::{
 
 use quorate_model::{
     LeaseId,
-    keys::{HistoryDepth, Key, KeyEntry, KeyScope, Stamp, limits::KEYS_MAX},
+    keys::{HistoryDepth, Key, KeyEntry, KeyHolder, KeyScope, Stamp, limits::KEYS_MAX},
 };
 
 use crate::{Event, KeyRejection, LeaseRecord, Limit, Rejection, State, StrictLease, TransactionOutcome, keys::Delay};
@@ -51,7 +51,15 @@ impl Plan {
     pub(super) fn get(&self, state: &State, key: &Key) -> Option<Arc<KeyEntry>> {
         match self.writes.get(key) {
             Some(planned) => planned.clone(),
-            None => state.keys().get(key).cloned(),
+            None => state.keys().entry(key),
+        }
+    }
+
+    /// The holder of that entry, without unpacking it.
+    pub(super) fn holder(&self, state: &State, key: &Key) -> Option<KeyHolder> {
+        match self.writes.get(key) {
+            Some(planned) => planned.as_ref()?.holder,
+            None => state.keys().get(key)?.holder(),
         }
     }
 
@@ -59,8 +67,7 @@ impl Plan {
     pub(super) fn set(&mut self, state: &State, key: Key, entry: Option<KeyEntry>) {
         let is_same = match (state.keys().get(&key), &entry) {
             (Some(old), Some(new)) => {
-                (old.flags, old.holder, old.lock_index) == (new.flags, new.holder, new.lock_index)
-                    && old.value == new.value
+                old.has_content_of(new) && (old.holder(), old.lock_index()) == (new.holder, new.lock_index)
             }
             (None, None) => true,
             (Some(_), None) | (None, Some(_)) => false,

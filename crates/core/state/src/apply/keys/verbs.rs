@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use quorate_model::{
     NamespaceName, Revision,
-    keys::{Comment, ConsulSessionId, Key, KeyEntry, KeyHolder, KeyName, KeyScope, Stamp, Value, limits::CHANGES_MAX},
+    keys::{
+        Comment, ConsulSessionId, Key, KeyEntry, KeyHolder, KeyName, KeyScope, PackedEntry, Stamp, Value,
+        limits::CHANGES_MAX,
+    },
 };
 
 use super::{
@@ -121,7 +124,7 @@ impl Planner<'_> {
                 return Err(VerbFailure::OtherRevision(revision).into());
             }
             KeyVerb::Set(content) | KeyVerb::Cas(content, _) => {
-                check_not_native(current.as_deref())?;
+                check_not_native(current.as_ref().and_then(|entry| entry.holder))?;
                 self.write(&key, content, |entry| entry.lock_index = 0);
             }
             KeyVerb::Lock(content, session) => self.lock(&key, content, *session)?,
@@ -132,7 +135,7 @@ impl Planner<'_> {
                 self.write(&key, content, |entry| entry.holder = None);
             }
             KeyVerb::Delete | KeyVerb::DeleteCas(_) => {
-                check_not_native(current.as_deref())?;
+                check_not_native(current.as_ref().and_then(|entry| entry.holder))?;
                 self.plan.set(self.state, key, None);
             }
             KeyVerb::Get => self.read(existing?)?,
@@ -216,8 +219,9 @@ impl Planner<'_> {
     fn get_tree(&mut self, scope: &KeyScope) -> Result<(), Stop> {
         let (state, first) = (self.state, self.results.len());
         let planned = self.plan.planned_in(scope);
-        for entry in (state.keys().list(scope, None)).filter(|entry| !planned.contains(&entry.key)) {
-            self.read(entry)?;
+        let stored = state.keys().list(scope, None).map(PackedEntry::unpack);
+        for entry in stored.filter(|entry| !planned.contains(&entry.key)) {
+            self.read(&entry)?;
         }
         for key in &planned {
             match self.plan.get(state, key) {
@@ -238,7 +242,7 @@ impl Planner<'_> {
         if !self.is_transaction {
             // The first step finds a lock that would stop a later one.
             let mut held = store.list_held(scope, None).take(EXAMINED_MAX);
-            held.try_for_each(|entry| check_not_native(Some(entry)))?;
+            held.try_for_each(|entry| check_not_native(entry.holder()))?;
         }
         for (count, entry) in store.list(scope, None).enumerate() {
             if count == CHANGES_MAX {
@@ -249,8 +253,8 @@ impl Planner<'_> {
             if self.examined > EXAMINED_AT_ONCE_MAX {
                 return Err(Limit::ExaminedKeys.into());
             }
-            check_not_native(Some(entry))?;
-            keys.insert(entry.key.clone());
+            check_not_native(entry.holder())?;
+            keys.insert(entry.key());
         }
         for key in keys {
             self.plan.set(self.state, key, None);
@@ -263,8 +267,8 @@ impl Planner<'_> {
 }
 
 /// The holder of a native lock relies on it until its lease lapses, and the Consul API cannot notify it.
-fn check_not_native(entry: Option<&KeyEntry>) -> Result<(), VerbFailure> {
-    let holder = entry.and_then(|entry| entry.holder).filter(|it| it.session().is_none());
+fn check_not_native(holder: Option<KeyHolder>) -> Result<(), VerbFailure> {
+    let holder = holder.filter(|it| it.session().is_none());
     holder.map_or(Ok(()), |holder| Err(VerbFailure::NativeLock(holder.lease)))
 }
 

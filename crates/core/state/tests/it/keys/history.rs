@@ -15,7 +15,8 @@ impl Store {
     /// The value of a key at a revision, or the reason why there is none.
     pub(super) fn text_at(&self, name: &str, revision: Revision) -> &str {
         match self.state.keys().get_at(&key(name), revision) {
-            PastVersion::Known(entry) => entry.map_or("absent", |entry| text_of(entry)),
+            PastVersion::Known(None) => "absent",
+            PastVersion::Known(Some(entry)) => text_of(&entry).to_owned().leak(),
             PastVersion::Held(_) => "held",
             PastVersion::Gone => "gone",
         }

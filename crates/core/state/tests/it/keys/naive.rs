@@ -177,9 +177,9 @@ impl Naive {
             .collect()
     }
 
-    pub(super) fn get_at(&self, name: &KeyName, revision: Revision) -> PastVersion<'_> {
+    pub(super) fn get_at(&self, name: &KeyName, revision: Revision) -> PastVersion {
         if let Some(current) = self.entries.get(name).filter(|entry| entry.revision() <= revision) {
-            return PastVersion::Known(Some(current));
+            return PastVersion::Known(Some(Arc::clone(current)));
         }
         let until = self.all_versions(name).iter().rev();
         let mut until = until
@@ -190,8 +190,8 @@ impl Naive {
             None if self.is_in_gap(name, revision) => PastVersion::Gone,
             None => PastVersion::Known(None),
             Some((_, true)) => PastVersion::Gone,
-            Some((version, false)) if was_held => PastVersion::Held(version.entry()),
-            Some((version, false)) => PastVersion::Known(version.entry()),
+            Some((version, false)) if was_held => PastVersion::Held(version.entry().cloned()),
+            Some((version, false)) => PastVersion::Known(version.entry().cloned()),
         }
     }
 
@@ -363,7 +363,7 @@ impl Change<'_> {
                 }
                 return Err("gone");
             };
-            let wanted = wanted.filter(|entry| !entry.is_ephemeral());
+            let wanted = wanted.as_ref().filter(|entry| !entry.is_ephemeral());
             let loses_value = (self.after.entries.get(&name))
                 .is_some_and(|now| wanted.is_none_or(|old| (old.flags, &old.value) != (now.flags, &now.value)));
             if is_level_4 && range.is_prefix() && loses_value && self.before.depth_of(&name) == 0 {

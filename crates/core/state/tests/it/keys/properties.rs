@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use proptest::{prelude::*, strategy::ValueTree as _, test_runner::TestRunner};
 use quorate_model::{
     FeatureLevel, NamespaceName, Revision,
-    keys::{KeyScope, Transaction},
+    keys::{KeyScope, PackedEntry, Transaction},
 };
 use quorate_state::{Command, KeyRejection, Outcome, PastVersion, Rejection, State};
 
@@ -88,10 +88,16 @@ impl Run {
     fn check_keys(&self) {
         let (state, naive) = (&self.store.state, &self.naive);
         let (store, all) = (state.keys(), KeyScope::new(NamespaceName::default(), prefix("")));
-        let entries: Vec<_> = naive.entries.values().collect();
-        let held: Vec<_> = naive.entries.values().filter(|entry| entry.holder.is_some()).collect();
-        assert_eq!(store.list(&all, None).collect::<Vec<_>>(), entries);
-        assert_eq!(store.list_held(&all, None).collect::<Vec<_>>(), held);
+        let entries: Vec<_> = naive.entries.values().cloned().collect();
+        let held: Vec<_> = entries.iter().filter(|entry| entry.holder.is_some()).cloned().collect();
+        assert_eq!(
+            store.list(&all, None).map(PackedEntry::unpack).collect::<Vec<_>>(),
+            entries
+        );
+        assert_eq!(
+            store.list_held(&all, None).map(PackedEntry::unpack).collect::<Vec<_>>(),
+            held
+        );
         let counts = store.counts();
         let bytes: usize = entries.iter().map(|entry| entry.size()).sum();
         assert_eq!(
@@ -108,7 +114,7 @@ impl Run {
                 assert_eq!(found, naive.get_at(&name, *revision), "{name} at {revision}");
                 // Unless the key was held, the result is what a read returned at that time, or nothing.
                 let then = entries.get(&name);
-                let is_true = [PastVersion::Known(then), PastVersion::Gone].contains(&found);
+                let is_true = [PastVersion::Known(then.cloned()), PastVersion::Gone].contains(&found);
                 assert!(
                     is_true || then.is_some_and(|it| it.holder.is_some()),
                     "{name} at {revision}"

@@ -114,7 +114,10 @@ fn prefix_is_compared_as_text_within_its_namespace() {
     }
     let scope = KeyScope::new("default".parse().unwrap(), prefix("a"));
     let listed = store.state.keys().list(&scope, Some(&name("a")));
-    assert_eq!(listed.map(|it| it.key.name.as_str()).collect::<Vec<_>>(), ["a/b", "ab"]);
+    assert_eq!(
+        listed.map(|it| it.key().name.to_string()).collect::<Vec<_>>(),
+        ["a/b", "ab"]
+    );
     store.run(transaction().delete(prefix("a")));
     assert_eq!(store.changed(), ["-a", "-a/b", "-ab"]);
     store.run(transaction().delete(prefix("")));

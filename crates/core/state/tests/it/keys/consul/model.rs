@@ -320,7 +320,7 @@ impl Naive {
         let entries = state
             .keys()
             .list(&all, None)
-            .map(|it| (ConsulEntry::from(&**it), it.holder.map(|it| it.token)));
+            .map(|it| (ConsulEntry::from(&*it.unpack()), it.holder().map(|it| it.token)));
         assert_eq!(
             entries.collect::<Vec<_>>(),
             self.entries.values().cloned().collect::<Vec<_>>()
