@@ -137,7 +137,7 @@ impl Leases {
     }
 
     pub(crate) fn strict_mut(&mut self, id: LeaseId) -> Option<&mut StrictLease> {
-        self.get_mut(id)?.strict.as_mut().map(Arc::make_mut)
+        self.get_mut(id)?.strict_mut()
     }
 
     pub(crate) fn sessions(&self) -> &Sessions {
@@ -223,10 +223,11 @@ impl Leases {
 
     /// Inserts a new lease. Rejected if the id is taken, or if the holder already has a lease of the same token.
     pub(crate) fn insert(&mut self, mut record: LeaseRecord) -> Result<(), Rejection> {
-        // The leases of a token share one allocation for their team.
-        let oldest = record.token().and_then(|token| self.of_token(token, None).next());
-        if let Some(oldest) = oldest.filter(|oldest| oldest.team() == record.team()) {
-            record = record.with_team(oldest.team().cloned());
+        // The newest lease of the token is the most likely to have the same rules.
+        let last = record.token().map(|token| (token, LeaseId::new(u64::MAX)));
+        let newest = last.and_then(|last| self.by_token.get_prev(&last));
+        if let Some(other) = newest.and_then(|(_, id)| self.get(*id)) {
+            record = record.sharing_with(other);
         }
         let lease = record.lease();
         let (id, key) = (lease.id, holder_index_key(lease));
@@ -312,7 +313,7 @@ impl Leases {
 
     pub(crate) fn set_abandoned(&mut self, id: LeaseId, is_abandoned: bool) {
         if let Some(record) = self.get_mut(id) {
-            record.is_abandoned = is_abandoned;
+            record.set_abandoned(is_abandoned);
         }
     }
 

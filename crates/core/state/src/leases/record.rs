@@ -15,16 +15,10 @@ use crate::{ConsulSession, keys::break_delay_ms, lease_revision};
 pub struct LeaseRecord {
     lease: Lease,
     changed: Revision,
-    /// Boxed: there may be a million leases, and few of them have lapsed.
-    lapsed: Option<Box<LapseState>>,
-    /// Boxed as well. Absent until an outcome is retained, the window moves, or a hash is stored.
+    /// Absent while all its fields have their initial values: there may be a million leases.
     extras: Option<Box<Extras>>,
-    grantor: Option<Grantor>,
-    token: Option<TokenId>,
-    team: Option<Team>,
-    is_unguarded: bool,
-    pub(super) is_abandoned: bool,
-    pub(super) strict: Option<Arc<StrictLease>>,
+    /// Absent if nothing is known.
+    creator: Option<Arc<Creator>>,
     pub(super) instances: AttachedInstances,
 }
 
@@ -33,6 +27,18 @@ pub struct LeaseRecord {
 struct Extras {
     window: OutcomeWindow,
     secret_hash: Option<Incarnation>,
+    lapsed: Option<Box<LapseState>>,
+    strict: Option<Arc<StrictLease>>,
+    is_unguarded: bool,
+    is_abandoned: bool,
+}
+
+/// The caller that created a lease. Its leases share one allocation.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+struct Creator {
+    grantor: Option<Grantor>,
+    token: Option<TokenId>,
+    team: Option<Team>,
 }
 
 /// The sequences for which writes are accepted and outcomes are retained.
@@ -69,68 +75,101 @@ impl LeaseRecord {
         Self {
             changed: granted,
             lease,
-            lapsed: None,
             extras: (window != OutcomeWindow::unused(granted)).then(|| Box::new(Extras::new(window))),
-            grantor: None,
-            token: None,
-            team: None,
-            is_unguarded: false,
-            is_abandoned: false,
-            strict: None,
+            creator: None,
             instances: AttachedInstances::default(),
         }
     }
 
     #[must_use]
     pub(crate) fn with_grantor(self, grantor: Option<Grantor>) -> Self {
-        Self { grantor, ..self }
+        self.with_creator(|creator| creator.grantor = grantor)
     }
 
     #[must_use]
     pub(crate) fn with_token(self, token: Option<TokenId>) -> Self {
-        Self { token, ..self }
+        self.with_creator(|creator| creator.token = token)
     }
 
     #[must_use]
     pub(crate) fn with_team(self, team: Option<Team>) -> Self {
-        Self { team, ..self }
+        self.with_creator(|creator| creator.team = team)
+    }
+
+    fn with_creator(mut self, change: impl FnOnce(&mut Creator)) -> Self {
+        let mut creator = self.creator.take().map(Arc::unwrap_or_clone).unwrap_or_default();
+        change(&mut creator);
+        self.creator = (creator != Creator::default()).then(|| Arc::new(creator));
+        self
+    }
+
+    /// Shares the memory of equal parts with another lease of the same token. The value does not change.
+    #[must_use]
+    pub(super) fn sharing_with(mut self, other: &Self) -> Self {
+        if self.creator == other.creator {
+            self.creator.clone_from(&other.creator);
+        } else if self.team() == other.team() {
+            return self.with_team(other.team().cloned());
+        }
+        self
     }
 
     #[must_use]
-    pub(crate) fn with_unguarded(self, is_unguarded: bool) -> Self {
-        Self { is_unguarded, ..self }
+    pub(crate) fn with_unguarded(mut self, is_unguarded: bool) -> Self {
+        if is_unguarded != self.is_unguarded() {
+            self.change_extras(|extras| extras.is_unguarded = is_unguarded);
+        }
+        self
     }
 
     #[must_use]
-    pub(crate) fn with_abandoned(self, is_abandoned: bool) -> Self {
-        Self { is_abandoned, ..self }
+    pub(crate) fn with_abandoned(mut self, is_abandoned: bool) -> Self {
+        self.set_abandoned(is_abandoned);
+        self
+    }
+
+    pub(super) fn set_abandoned(&mut self, is_abandoned: bool) {
+        self.change_extras(|extras| extras.is_abandoned = is_abandoned);
     }
 
     #[must_use]
-    pub(crate) fn with_strict(self, strict: StrictLease) -> Self {
-        let strict = Some(Arc::new(strict));
-        Self { strict, ..self }
+    pub(crate) fn with_strict(mut self, strict: StrictLease) -> Self {
+        self.extras_mut().strict = Some(Arc::new(strict));
+        self
+    }
+
+    pub(super) fn strict_mut(&mut self) -> Option<&mut StrictLease> {
+        self.extras.as_mut()?.strict.as_mut().map(Arc::make_mut)
     }
 
     /// Sets the revision of the last grant, lapse or revival, and the lapse.
     #[must_use]
-    pub(crate) fn with_lapse(self, changed: Revision, lapsed: Option<LapseState>) -> Self {
-        Self {
-            changed,
-            lapsed: lapsed.map(Box::new),
-            ..self
-        }
+    pub(crate) fn with_lapse(mut self, changed: Revision, lapsed: Option<LapseState>) -> Self {
+        self.changed = changed;
+        self.change_extras(|extras| extras.lapsed = lapsed.map(Box::new));
+        self
     }
 
     /// Marks the lease as lapsed or live from the revision `at` on. Returns the previous lapse.
     pub(super) fn set_lapse(&mut self, at: Revision, lapsed: Option<LapseState>) -> Option<LapseState> {
+        let before = self.lapsed().copied();
         self.changed = at;
-        self.is_abandoned &= lapsed.is_some();
-        std::mem::replace(&mut self.lapsed, lapsed.map(Box::new)).map(|before| *before)
+        self.change_extras(|extras| {
+            extras.is_abandoned &= lapsed.is_some();
+            extras.lapsed = lapsed.map(Box::new);
+        });
+        before
     }
 
     pub(super) fn lapsed_mut(&mut self) -> Option<&mut LapseState> {
-        self.lapsed.as_deref_mut()
+        self.extras.as_mut()?.lapsed.as_deref_mut()
+    }
+
+    /// Frees extras that are no longer needed, so that the lease equals its copy from a snapshot.
+    fn change_extras(&mut self, change: impl FnOnce(&mut Extras)) {
+        change(self.extras_mut());
+        let initial = Extras::new(OutcomeWindow::unused(lease_revision(self.lease.id)));
+        self.extras.take_if(|extras| **extras == initial);
     }
 
     fn window(&self) -> OutcomeWindow {
@@ -160,7 +199,7 @@ impl LeaseRecord {
 
     /// Whether the repeated grant of an ordinary lease with this hash would succeed without a change.
     pub fn is_granted_with(&self, secret_hash: Option<Incarnation>) -> bool {
-        !self.is_abandoned && !self.is_unguarded && self.strict.is_none() && self.secret_hash() == secret_hash
+        !self.is_abandoned() && !self.is_unguarded() && self.strict().is_none() && self.secret_hash() == secret_hash
     }
 
     /// The revision at which it was last granted, lapsed or revived.
@@ -170,7 +209,7 @@ impl LeaseRecord {
 
     /// The lapse, if the lease has lapsed.
     pub fn lapsed(&self) -> Option<&LapseState> {
-        self.lapsed.as_deref()
+        self.extras.as_ref()?.lapsed.as_deref()
     }
 
     /// Number of attached instances.
@@ -180,27 +219,27 @@ impl LeaseRecord {
 
     /// Whether guards ignore the instances of the lease: they neither count them, nor keep them after a lapse.
     pub fn is_unguarded(&self) -> bool {
-        self.is_unguarded
+        self.extras.as_ref().is_some_and(|extras| extras.is_unguarded)
     }
 
     /// Whether a denied holder has reported its stop since the last grant or revival. No guard covers the lapse then.
     pub(crate) fn is_abandoned(&self) -> bool {
-        self.is_abandoned
+        self.extras.as_ref().is_some_and(|extras| extras.is_abandoned)
     }
 
     /// Whether such a report would change the lease.
     pub(crate) fn can_be_abandoned(&self) -> bool {
-        !self.is_abandoned && !self.is_unguarded && self.strict.is_none() && self.instance_count() > 0
+        !self.is_abandoned() && !self.is_unguarded() && self.strict().is_none() && self.instance_count() > 0
     }
 
     /// Whether the cluster has created the lease for copies. No other lease is unguarded and ends with its instances.
     pub fn holds_copies(&self) -> bool {
-        self.is_unguarded && self.lease.kind == LeaseKind::Own
+        self.is_unguarded() && self.lease.kind == LeaseKind::Own
     }
 
     /// The properties of a strict lease.
     pub fn strict(&self) -> Option<&StrictLease> {
-        self.strict.as_deref()
+        self.extras.as_ref()?.strict.as_deref()
     }
 
     /// The properties of a session of the Consul API.
@@ -246,17 +285,17 @@ impl LeaseRecord {
     /// [`FeatureLevel::SENDERS`](quorate_model::FeatureLevel::SENDERS), or by a caller without a `register` rule while
     /// access was open. The lease of a single registration needs none, because it ends with its last instance.
     pub fn grantor(&self) -> Option<&Grantor> {
-        self.grantor.as_ref()
+        self.creator.as_ref()?.grantor.as_ref()
     }
 
     /// The token that created the lease, and towards which it counts. It may have been revoked.
     pub fn token(&self) -> Option<TokenId> {
-        self.token
+        self.creator.as_ref()?.token
     }
 
     /// The team of that token.
     pub(crate) fn team(&self) -> Option<&Team> {
-        self.team.as_ref()
+        self.creator.as_ref()?.team.as_ref()
     }
 
     /// The lowest sequence that is still accepted.
@@ -282,6 +321,10 @@ impl Extras {
         Self {
             window,
             secret_hash: None,
+            lapsed: None,
+            strict: None,
+            is_unguarded: false,
+            is_abandoned: false,
         }
     }
 }
@@ -295,6 +338,22 @@ impl OutcomeWindow {
             start: Sequence::FIRST,
             last_used: granted,
             outcome_count: 0,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_model::Instance;
+
+    use super::*;
+
+    /// The next size classes of mimalloc are 32 bytes larger.
+    #[test]
+    fn lease_and_instance_stay_in_their_size_classes() {
+        let counters = 2 * size_of::<usize>();
+        for (size, class) in [(size_of::<LeaseRecord>(), 160), (size_of::<Instance>(), 224)] {
+            assert!(counters + size <= class, "{size} bytes in an Arc exceed {class}");
         }
     }
 }
