@@ -180,6 +180,13 @@ impl WatchHandle {
         }
     }
 
+    /// Acknowledges all events up to this position when the member requests that with a progress marker or a reset.
+    pub(crate) fn acknowledge_on_request(&self, position: AckPosition) {
+        if self.queue.acknowledge_on_request(position) {
+            self.send(WatchCommand::CheckQueue(self.token));
+        }
+    }
+
     /// Ends the watch. The returned channel closes when the member has ended it.
     pub(crate) fn close(&self) -> oneshot::Receiver<()> {
         let (done, closed) = oneshot::channel();

@@ -220,7 +220,7 @@ impl Watcher {
 
     /// Acknowledges the events up to a checkpoint of this watcher. Pass checkpoints in the order of their creation.
     pub fn acknowledge_checkpoint(&self, checkpoint: WatchCheckpoint) {
-        self.acknowledge_up_to(checkpoint.0);
+        self.handle.acknowledge(checkpoint.0);
     }
 
     /// Returns the position of the last returned event, for [`WatchBuilder::from`]. Absent before the first event.
@@ -245,14 +245,16 @@ impl Watcher {
         })
     }
 
-    /// Acknowledges all events up to this position.
+    /// Acknowledges all events up to this position. The member learns that when it sends a progress marker.
     pub(crate) fn acknowledge_up_to(&self, position: AckPosition) {
-        self.handle.acknowledge(position);
+        self.handle.acknowledge_on_request(position);
     }
 
     fn poll_event(&mut self, context: &mut Context<'_>) -> Poll<Result<WatchEvent, Error>> {
-        if !self.manual_acks {
-            self.acknowledge();
+        if !self.manual_acks
+            && let Some(position) = self.unacknowledged.take()
+        {
+            self.acknowledge_up_to(position);
         }
         self.poll_item(context).map_ok(|item| {
             self.unacknowledged = item.ack.or(self.unacknowledged);

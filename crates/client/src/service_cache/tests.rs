@@ -106,6 +106,7 @@ async fn cache_applies_and_acknowledges_events() {
         .await;
     setup.wait_for_revision(7).await;
     assert_eq!(setup.ids(), ["b", "c"]);
+    setup.send(progress(7, None)).await;
     setup.expect_acknowledged(&[5, 7]).await;
     setup.send(progress(9, Some(0))).await;
     setup.wait_for_revision(9).await;

@@ -182,6 +182,7 @@ async fn removed_instance_completes_its_requests_but_gets_no_new_ones() {
 
     let (b, two) = setup.instance("b", &[]);
     setup.send(Told::Batch(batch(6, vec![deleted(&a), put(&b)]))).await;
+    setup.send(progress(6, None)).await;
     assert_eq!(
         setup.next_acknowledgement().await,
         "acknowledge 1 6",
@@ -208,6 +209,7 @@ async fn unanswered_request_does_not_delay_the_acknowledgement() {
     let mut hanging = setup.request_in_background();
     wait_until(|| one.request_count() == 1).await;
     setup.send(Told::Batch(batch(6, vec![deleted(&a)]))).await;
+    setup.send(progress(6, None)).await;
     assert_eq!(setup.next_acknowledgement().await, "acknowledge 1 6");
     assert!(hanging.try_join_next().is_none(), "the hanging request has ended");
 }
@@ -466,6 +468,7 @@ async fn request_fails_if_no_instance_appears_in_time() {
     setup
         .send(Told::Batch(batch(6, vec![put(&instance_at("a", &refusing_address()))])))
         .await;
+    setup.send(progress(6, None)).await;
     setup.registry.watches.wait_for_messages(1, 4).await;
     let status = setup.send_request().await.unwrap_err();
     assert_eq!(status.code(), Code::Unavailable);

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use quorate_model::{ServicePattern, SessionId, SubscriptionId, WatchTarget};
+use quorate_model::{Revision, ServicePattern, SessionId, SubscriptionId, WatchTarget};
 use quorate_proto::{
     registry::watch_response::Told,
     request::watch::{ResumePoint, Subscribe, WatchMessage},
@@ -114,6 +114,21 @@ impl Entry {
             timeout.max(FIRST_MESSAGE_TIMEOUT_MIN)
         };
         self.last_received + timeout
+    }
+
+    /// Returns the deferred acknowledgement, if a message of the member requests it.
+    pub(super) fn requested_acknowledgement(&self, id: SubscriptionId, message: &Told) -> Option<WatchMessage> {
+        let revision = match message {
+            Told::Progress(progress) => progress.revision,
+            Told::Reset(reset) => reset.revision,
+            Told::Opened(_) | Told::Batch(_) | Told::Ended(_) | Told::Loads(_) => return None,
+        };
+        let requested = AckPosition {
+            subscription: id,
+            revision: Revision::new(revision),
+        };
+        let revision = self.queue.request_acknowledgement(requested)?.revision;
+        Some(WatchMessage::Acknowledge { id, revision })
     }
 
     /// Handles a message of the member.

@@ -29,6 +29,12 @@ struct State {
     waker: Option<Waker>,
     /// The newest acknowledged position that the task has not read yet.
     acknowledged: Option<AckPosition>,
+    /// The newest position that was passed to the task.
+    reported: Option<AckPosition>,
+    /// A newer applied position, which the member has not requested yet.
+    deferred: Option<AckPosition>,
+    /// The position of the last progress marker or reset. A propagation barrier may wait for any revision up to it.
+    requested: Option<AckPosition>,
     /// Whether the task was notified and has not checked the queue yet.
     check_requested: bool,
     /// Whether the task waits until the queue is empty.
@@ -122,9 +128,27 @@ impl EventQueue {
 
     /// Acknowledges a position. Returns whether the task has to check the queue.
     pub(crate) fn acknowledge(&self, position: AckPosition) -> bool {
+        self.state().report(position)
+    }
+
+    /// Like [`Self::acknowledge`], but defers the acknowledgement until the member requests one.
+    pub(crate) fn acknowledge_on_request(&self, position: AckPosition) -> bool {
         let mut state = self.state();
-        state.acknowledged = Some(position);
-        state.request_check()
+        if state.is_requested() {
+            return state.report(position);
+        }
+        state.deferred = (state.reported != Some(position)).then_some(position);
+        false
+    }
+
+    /// Records a progress marker or a reset. Returns the deferred position, which the task has to send: a barrier must
+    /// not wait for a watcher that has applied its write, and is busy with a later event.
+    pub(super) fn request_acknowledgement(&self, at: AckPosition) -> Option<AckPosition> {
+        let mut state = self.state();
+        state.requested = Some(at);
+        let deferred = state.deferred.take().filter(|deferred| at.covers(*deferred))?;
+        state.reported = Some(deferred);
+        Some(deferred)
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -132,9 +156,28 @@ impl EventQueue {
     }
 }
 
+// === impl AckPosition ===
+
+impl AckPosition {
+    fn covers(self, other: Self) -> bool {
+        self.subscription == other.subscription && self.revision >= other.revision
+    }
+}
+
 // === impl State ===
 
 impl State {
+    fn is_requested(&self) -> bool {
+        let is_open = |requested| self.reported.is_none_or(|reported| !reported.covers(requested));
+        self.requested.is_some_and(is_open)
+    }
+
+    /// Passes a position to the task. Returns whether the task has to be notified.
+    fn report(&mut self, position: AckPosition) -> bool {
+        (self.acknowledged, self.reported, self.deferred) = (Some(position), Some(position), None);
+        self.request_check()
+    }
+
     fn wake(&mut self) {
         if let Some(waker) = self.waker.take() {
             waker.wake();

@@ -193,6 +193,24 @@ async fn only_received_events_are_acknowledged() {
 }
 
 #[tokio::test]
+async fn automatic_acknowledgement_waits_for_a_marker_with_a_new_revision() {
+    let (_members, member, _client, mut watcher) = one_member().await;
+    let mock = &member.watches;
+    let change = |revision| Told::Batch(batch(revision, vec![put(&instance("a"))]));
+    let first = [Told::Reset(reset(5, &[])), progress(5, None)];
+    for message in first.into_iter().chain([6, 7, 8].map(change)) {
+        mock.send(1, message).await;
+        next(&mut watcher).await;
+    }
+    // The application is busy with revision 8, and does not read the marker.
+    mock.send(1, progress(9, None)).await;
+    let messages = describe(&mock.wait_for_messages(1, 4).await);
+    assert_eq!(messages[2..], ["acknowledge 1 5", "acknowledge 1 7"]);
+    assert_eq!(next_summary(&mut watcher).await, "progress 9");
+    assert_eq!(describe(&mock.wait_for_messages(1, 5).await)[4..], ["acknowledge 1 8"]);
+}
+
+#[tokio::test]
 async fn manual_acknowledgement_disables_the_automatic_one() {
     let mut members = MockMembers::default();
     let (address, member) = members.start(&[]);

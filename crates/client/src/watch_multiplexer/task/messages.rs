@@ -93,6 +93,7 @@ impl Task {
             }
             Told::Opened(_) | Told::Reset(_) | Told::Batch(_) | Told::Loads(_) => None,
         };
+        let acknowledgement = entry.requested_acknowledgement(id, &payload);
         match entry.apply(id, payload) {
             // A dropped event is not acknowledged, so that propagation barriers wait for this watcher.
             Ok(Delivery::Partial | Delivery::Dropped) => {}
@@ -112,6 +113,7 @@ impl Task {
                 self.fail_over(&error);
             }
         }
+        self.send(acknowledgement);
     }
 
     /// Records that a complete event was received.

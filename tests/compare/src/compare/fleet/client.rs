@@ -97,6 +97,7 @@ impl<P: Protocol> Client<P> {
             .map(|service| Watch {
                 service,
                 revision: None,
+                acknowledged: None,
             })
             .collect();
         let mut registration = Registration {
@@ -194,7 +195,7 @@ impl<P: Protocol> Client<P> {
         *stream = None;
         let stream = stream.insert(P::subscribe(connection, self.number, watches, report).await?);
         loop {
-            if let Some(reply) = P::apply(stream.receive().await?, watches, report)? {
+            for reply in P::apply(stream.receive().await?, watches, report)? {
                 stream.send(reply);
             }
         }

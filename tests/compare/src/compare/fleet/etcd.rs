@@ -234,7 +234,7 @@ impl Protocol for Etcd {
         response: WatchResponse,
         watches: &mut [Watch],
         report: impl Fn(u32, Update),
-    ) -> Result<Option<etcd::WatchRequest>, Status> {
+    ) -> Result<Vec<etcd::WatchRequest>, Status> {
         if response.canceled {
             return Err(Status::aborted(response.cancel_reason));
         }
@@ -243,7 +243,7 @@ impl Protocol for Etcd {
             report(watch.service, Update::Change(entry.number(), !is_deletion));
             watch.revision = Some(entry.revision);
         }
-        Ok(None)
+        Ok(Vec::new())
     }
 }
 

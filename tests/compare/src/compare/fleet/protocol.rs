@@ -72,12 +72,12 @@ pub(super) trait Protocol: 'static {
         report: impl Fn(u32, Update),
     ) -> Result<WatchStream<Self>, Status>;
 
-    /// Applies a message of that stream, and returns the reply to it.
+    /// Applies a message of that stream, and returns the replies to it.
     fn apply(
         message: Self::WatchResponse,
         watches: &mut [Watch],
         report: impl Fn(u32, Update),
-    ) -> Result<Option<Self::WatchRequest>, Status>;
+    ) -> Result<Vec<Self::WatchRequest>, Status>;
 }
 
 pub(super) type WatchStream<P> = Stream<<P as Protocol>::WatchRequest, <P as Protocol>::WatchResponse>;
@@ -102,6 +102,8 @@ pub(super) struct Watch {
     pub(super) service: u32,
     /// The revision up to which the client has all changes.
     pub(super) revision: Option<u64>,
+    /// The last revision that the client has acknowledged on its current stream.
+    pub(super) acknowledged: Option<u64>,
 }
 
 /// A TLS connection to a member.
@@ -110,7 +112,7 @@ pub(super) struct Connection {
     token: Option<(&'static str, AsciiMetadataValue)>,
 }
 
-/// A bidirectional stream. A client sends at most one further request for each response.
+/// A bidirectional stream. A client sends at most two further requests for each response.
 pub(super) struct Stream<Q, R> {
     requests: mpsc::UnboundedSender<Q>,
     responses: Streaming<R>,

@@ -194,6 +194,7 @@ impl Protocol for Quorate {
             progress_interval_ms: PROGRESS_INTERVAL_DEFAULT.as_millis().try_into().expect("it is short"),
         });
         let subscriptions = (1..).zip(watches).map(|(subscription_id, watch)| {
+            watch.acknowledged = None;
             Request::Subscribe(watch_request::Subscribe {
                 subscription_id,
                 scope: Some(subscribe::Scope::Service(name(watch.service))),
@@ -209,12 +210,12 @@ impl Protocol for Quorate {
         response: WatchResponse,
         watches: &mut [Watch],
         report: impl Fn(u32, Update),
-    ) -> Result<Option<pb::WatchRequest>, Status> {
+    ) -> Result<Vec<pb::WatchRequest>, Status> {
         if let Some(ended) = response.ended {
             return Err(Status::aborted(ended.message));
         }
         if response.id == 0 {
-            return Ok(None);
+            return Ok(Vec::new());
         }
         let watch = Watch::with_id(watches, response.id)?;
         let revision = if let Some(reset) = response.reset {
@@ -228,17 +229,23 @@ impl Protocol for Quorate {
             for instance in batch.events.into_iter().filter_map(|event| event.put.or(event.deleted)) {
                 report(watch.service, Update::Change(instance.number(), instance.is_live()));
             }
-            batch.revision
+            watch.revision = Some(batch.revision);
+            return Ok(Vec::new());
         } else if let Some(progress) = response.progress {
             progress.revision
         } else {
-            return Ok(None);
+            return Ok(Vec::new());
         };
-        watch.revision = Some(revision);
-        Ok(Some(message(Request::Acknowledge(watch_request::Acknowledge {
+        // The Rust client acknowledges the applied batches first, and then the marker, unless its revision is the same.
+        let applied = watch.revision.replace(revision);
+        let deferred = applied.filter(|applied| *applied < revision && watch.acknowledged.is_some());
+        let revisions = deferred.into_iter().chain([revision]);
+        let new = revisions.filter(|revision| watch.acknowledged.replace(*revision) != Some(*revision));
+        let acknowledge = |revision| watch_request::Acknowledge {
             subscription_id: response.id,
             revision,
-        }))))
+        };
+        Ok(new.map(acknowledge).map(Request::Acknowledge).map(message).collect())
     }
 }
 
