@@ -53,6 +53,10 @@ const TOPIC_RETRY_AFTER: Duration = Duration::from_secs(10);
 /// How long a new mirror waits for its record: several readings of the roster by the other members.
 const RECORD_TIME: Duration = Duration::from_secs(5);
 
+/// The progress timers of all streams expire on a common grid with this many steps in an interval. A burst of markers
+/// costs far less than a wake-up for each stream, and one that is this small hardly delays changes.
+const PROGRESS_STEPS: u32 = 30;
+
 /// An update for a client.
 #[derive(Debug)]
 pub enum WatchUpdate {
@@ -134,6 +138,7 @@ impl WatchStream {
         } = parts;
         let hub = consensus.hub().clone();
         let catch_up = CatchUp::new(reader, hub.clone(), clock);
+        let interval = Duration::from_millis(quorate_model::limits::PROGRESS_MS_DEFAULT);
         Self {
             session,
             hub,
@@ -142,7 +147,7 @@ impl WatchStream {
             loads: LoadSubscriptions::new(loads),
             load_update: None,
             pending: PendingOperations::new(catch_up.clone()),
-            progress_timer: progress_timer(Duration::from_millis(quorate_model::limits::PROGRESS_MS_DEFAULT)),
+            progress_timer: progress_timer(interval, caller.clock().now()),
             freshness_mark: catch_up.freshness_mark(),
             catch_up,
             access: WatchAccess::new(caller),
@@ -157,7 +162,7 @@ impl WatchStream {
 
     /// Sets the interval of progress markers.
     pub fn set_progress_interval(&mut self, interval: Duration) {
-        self.progress_timer = progress_timer(interval);
+        self.progress_timer = progress_timer(interval, self.access.caller().clock().now());
     }
 
     /// Whether a subscription exists or is pending.
@@ -473,9 +478,13 @@ impl fmt::Debug for WatchStream {
     }
 }
 
-fn progress_timer(interval: Duration) -> Interval {
-    let mut timer = interval_at(Instant::now() + interval, interval);
-    timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+/// The first tick is early by less than a step of the grid. `now` is the time of the member's clock.
+fn progress_timer(interval: Duration, now: Duration) -> Interval {
+    let early = now.as_nanos() % (interval / PROGRESS_STEPS).as_nanos().max(1);
+    let early = Duration::from_nanos(u64::try_from(early).unwrap_or_default());
+    let mut timer = interval_at(Instant::now() + interval.saturating_sub(early), interval);
+    // A late tick must not move the timer off the grid.
+    timer.set_missed_tick_behavior(MissedTickBehavior::Skip);
     timer
 }
 

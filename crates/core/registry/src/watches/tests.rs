@@ -274,3 +274,19 @@ fn readers_share_a_mirror_id_only_within_their_roles() {
     assert!(![id, own].contains(&bound("app", "read shop/*")));
     assert_eq!(bound("monitor", "cluster-read"), id);
 }
+
+#[tokio::test(start_paused = true)]
+async fn progress_timers_share_ticks_and_are_never_late() {
+    let (start, interval) = (tokio::time::Instant::now(), Duration::from_secs(3));
+    let mut timers = Vec::new();
+    for _ in 0..3 {
+        tokio::time::advance(Duration::from_millis(40)).await;
+        timers.push(super::progress_timer(interval, start.elapsed()));
+    }
+    tokio::time::advance(Duration::from_secs(4)).await;
+    for expected in [[3_000, 3_000, 3_100], [6_000, 6_000, 6_100]] {
+        for (timer, ms) in timers.iter_mut().zip(expected) {
+            assert_eq!(timer.tick().await - start, Duration::from_millis(ms));
+        }
+    }
+}
