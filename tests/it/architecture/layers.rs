@@ -141,6 +141,7 @@ const LAYERS: &[Layer] = &[
         level: 5,
         may_use: &[
             "model",
+            "net",
             "proto",
             "registry",
             "state",

@@ -9,7 +9,7 @@ use std::{
 use bytes::{Buf as _, BytesMut};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use crate::BoxIo;
+use crate::{BoxIo, PollGate};
 
 /// The buffer is written to the socket once it contains this much. The responses to 30 concurrent requests for a service
 /// with 10 instances are smaller.
@@ -26,6 +26,8 @@ const INITIAL_CAPACITY: usize = 4 * 1024;
 /// HTTP/2 reads whenever its task is polled. Reading writes the buffer, so `poll_flush` does not wait for it.
 pub struct BatchedWrites {
     io: BoxIo,
+    /// Each write polls the connection twice, mostly while there is nothing to read.
+    reads: PollGate,
     buffer: BytesMut,
     /// Whether data was written to `io` since its last flush.
     is_unflushed: bool,
@@ -47,6 +49,7 @@ impl BatchedWrites {
     pub fn undecided(io: BoxIo) -> Self {
         Self {
             io,
+            reads: PollGate::default(),
             buffer: BytesMut::new(),
             is_unflushed: false,
             is_http2: false,
@@ -59,9 +62,12 @@ impl BatchedWrites {
     }
 
     /// Writes the buffer to the socket.
-    fn poll_drain(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn poll_drain(&mut self, cx: &Context<'_>) -> Poll<io::Result<()>> {
         while !self.buffer.is_empty() {
-            match ready!(self.io.as_mut().poll_write(cx, &self.buffer))? {
+            let polled = self
+                .reads
+                .bypass(cx, |cx| self.io.as_mut().poll_write(cx, &self.buffer));
+            match ready!(polled)? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
                 written => self.buffer.advance(written),
             }
@@ -69,7 +75,7 @@ impl BatchedWrites {
         }
         self.buffer = BytesMut::new();
         if self.is_unflushed {
-            ready!(self.io.as_mut().poll_flush(cx))?;
+            ready!(self.reads.bypass(cx, |cx| self.io.as_mut().poll_flush(cx)))?;
             self.is_unflushed = false;
         }
         Poll::Ready(Ok(()))
@@ -82,7 +88,11 @@ impl AsyncRead for BatchedWrites {
         if let Poll::Ready(Err(error)) = self.poll_drain(cx) {
             return Poll::Ready(Err(error));
         }
-        self.io.as_mut().poll_read(cx, buf)
+        if !self.is_http2 {
+            return self.io.as_mut().poll_read(cx, buf);
+        }
+        let Self { io, reads, .. } = &mut *self;
+        reads.poll(cx, |cx| io.as_mut().poll_read(cx, buf))
     }
 }
 
@@ -102,7 +112,8 @@ impl AsyncWrite for BatchedWrites {
         }
         if !self.is_http2 || len > BUFFERED_MAX {
             self.is_unflushed = true;
-            return self.io.as_mut().poll_write_vectored(cx, bufs);
+            let Self { io, reads, .. } = &mut *self;
+            return reads.bypass(cx, |cx| io.as_mut().poll_write_vectored(cx, bufs));
         }
         if self.buffer.is_empty() {
             self.buffer.reserve(INITIAL_CAPACITY.max(len));

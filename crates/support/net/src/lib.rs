@@ -4,6 +4,7 @@
 mod attempts;
 mod backoff;
 mod batched_writes;
+mod poll_gate;
 mod resolver;
 mod stream;
 
@@ -15,6 +16,7 @@ use tokio::net::TcpStream;
 pub use attempts::connect_first;
 pub use backoff::Backoff;
 pub use batched_writes::BatchedWrites;
+pub use poll_gate::PollGate;
 pub use resolver::Resolver;
 pub use stream::{BoxIo, Io};
 

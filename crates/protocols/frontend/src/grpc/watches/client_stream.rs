@@ -3,6 +3,8 @@
 use std::{
     collections::{BTreeMap, VecDeque},
     future,
+    pin::Pin,
+    task::{Context, Poll},
 };
 
 use futures::{
@@ -12,6 +14,7 @@ use futures::{
 use prost::Message as _;
 use quorate_gateway::{BodyMemory, Call};
 use quorate_model::{Epoch, Revision, SubscriptionId};
+use quorate_net::PollGate;
 use quorate_proto::{
     convert::InvalidField,
     registry::{self as pb, watch_request as wire},
@@ -19,7 +22,7 @@ use quorate_proto::{
     status::Reason,
 };
 use quorate_registry::{Error, WatchStream, WatchUpdate, Watcher};
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::Status;
 
 use super::{encode, frame::Frame, state_transfer::StateTransfer};
@@ -35,8 +38,7 @@ const MEMORY_PER_CONDITION: usize = 128;
 
 /// A stream, after its first message.
 struct ClientStream<S> {
-    /// Absent after the client has half-closed a stream that continues.
-    requests: Option<S>,
+    input: Input<S>,
     /// Whether the stream ends when the client half-closes it. Clients that identify themselves rely on that. Others may
     /// send a single request.
     ends_at_half_close: bool,
@@ -48,7 +50,14 @@ struct ClientStream<S> {
     frames: VecDeque<Frame>,
     /// The state snapshot that is being sent in parts.
     state_transfer: Option<StateTransfer>,
-    stopping: CancellationToken,
+}
+
+/// The requests of the client, and the shutdown of this member. Both are far rarer than updates.
+struct Input<S> {
+    /// Absent after the client has half-closed a stream that continues.
+    requests: Option<S>,
+    stopping: Pin<Box<WaitForCancellationFutureOwned>>,
+    gate: PollGate,
 }
 
 /// The result of a step.
@@ -114,14 +123,17 @@ where
     let (header, mut watch) = call.registry().watch(watcher).map_err(status)?;
     watch.set_progress_interval(progress_interval.as_duration());
     let mut stream = ClientStream {
-        requests: Some(requests),
+        input: Input {
+            requests: Some(requests),
+            stopping: Box::pin(stopping.cancelled_owned()),
+            gate: PollGate::default(),
+        },
         ends_at_half_close,
         watch,
         call,
         filters: BTreeMap::new(),
         frames: VecDeque::from([encode::opened(header)]),
         state_transfer: None,
-        stopping,
     };
     if let Some(first) = first
         && let Step::Fail(status) = stream.handle_message(first).await
@@ -131,20 +143,27 @@ where
     Ok(Some(stream))
 }
 
-/// The next request; none when the client half-closes the stream. Waits forever after that.
-async fn next_request(requests: &mut Option<impl Stream<Item = Message> + Unpin>) -> Option<Message> {
-    match requests {
-        Some(requests) => requests.next().await,
-        None => future::pending().await,
-    }
-}
-
 fn filter_memory(filter: &pb::WatchFilter) -> usize {
     2 * filter.encoded_len() + MEMORY_PER_CONDITION * (filter.tags.len() + filter.selectors.len())
 }
 
 pub(in crate::grpc) fn member_stopping() -> Status {
     Reason::Stopping.status("this member is shutting down: resume at another member from the last received revision")
+}
+
+// === impl Input ===
+
+impl<S: Stream<Item = Message> + Unpin> Input<S> {
+    /// The next request; none, once, when the client half-closes the stream; an error when this member stops.
+    fn poll_request(&mut self, cx: &Context<'_>) -> Poll<Option<Message>> {
+        self.gate.poll(cx, |cx| {
+            if self.stopping.as_mut().poll(cx).is_ready() {
+                return Poll::Ready(Some(Err(member_stopping())));
+            }
+            let requests = self.requests.as_mut();
+            requests.map_or(Poll::Pending, |requests| requests.poll_next_unpin(cx))
+        })
+    }
 }
 
 // === impl ClientStream ===
@@ -156,7 +175,7 @@ impl<S: Stream<Item = Message> + Send + Unpin> ClientStream<S> {
             if let Some(frame) = self.frames.pop_front() {
                 return Some((Ok(frame), Some(self)));
             }
-            if self.requests.is_none() && !self.watch.has_subscriptions() {
+            if self.input.requests.is_none() && !self.watch.has_subscriptions() {
                 self.watch.close();
                 return None;
             }
@@ -164,8 +183,7 @@ impl<S: Stream<Item = Message> + Send + Unpin> ClientStream<S> {
             tokio::task::consume_budget().await;
             let step = tokio::select! {
                 biased;
-                () = self.stopping.cancelled() => Step::Fail(member_stopping()),
-                message = next_request(&mut self.requests) => self.on_request(message).await,
+                message = future::poll_fn(|cx| self.input.poll_request(cx)) => self.on_request(message).await,
                 // Other updates wait until the snapshot is sent. Requests do not: the client may unsubscribe.
                 () = future::ready(()), if self.state_transfer.is_some() => self.send_part(),
                 update = self.watch.next() => self.queue_update(update),
@@ -194,7 +212,7 @@ impl<S: Stream<Item = Message> + Send + Unpin> ClientStream<S> {
         match message {
             None if self.ends_at_half_close => Step::Close,
             None => {
-                self.requests = None;
+                self.input.requests = None;
                 self.watch.continue_one_way();
                 Step::Continue
             }
