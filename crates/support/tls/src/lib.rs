@@ -37,7 +37,10 @@ pub use validity::Validity;
 
 use std::sync::Arc;
 
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::{
+    CipherSuite,
+    crypto::{CryptoProvider, ring},
+};
 
 #[cfg(test)]
 mod tests;
@@ -46,5 +49,10 @@ mod tests;
 pub const PEER_NAME: &str = "peer.quorate";
 
 fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
+    let mut provider = ring::default_provider();
+    // Most CPUs have instructions for SHA-256, but not for the SHA-384 of the default suite, on which a handshake
+    // spends much of its time. The key exchange has a strength of 128 bits with either suite.
+    let suites = &mut provider.cipher_suites;
+    suites.sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
+    Arc::new(provider)
 }
