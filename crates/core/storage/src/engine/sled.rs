@@ -8,11 +8,12 @@ mod pack;
 
 use std::{
     fs::{self, File},
-    io::{self, Read as _},
+    io::{self, Read as _, Seek as _, SeekFrom},
     ops::Range,
+    os::unix::fs::FileExt as _,
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard, PoisonError, RwLock,
         atomic::{AtomicBool, Ordering},
     },
     thread,
@@ -30,6 +31,12 @@ use crate::files;
 
 /// Segment size of a new database. It never changes, so FORMAT stores it.
 pub const SEGMENT_BYTES: usize = 8 << 20;
+
+/// `db` grows in steps of this size, which divides that of a segment. A larger step would delay its sync noticeably.
+const GROWTH_BYTES: u64 = 256 << 10;
+
+/// Length of one write of zeros. After longer ones, Linux caches the file in larger units, which each sync processes.
+const ZEROS_BYTES: usize = 4 << 10;
 
 /// Size of sled's page cache. A small one suffices: the end of the log is cached above the engine, so few reads reach
 /// it. sled exceeds the limit by some MiB.
@@ -56,6 +63,8 @@ pub struct SledStore {
     db: sled::Db,
     /// A file handle of sled's `db` file, for the fdatasync that sled omits.
     file: File,
+    /// Shared by reads, and exclusive while `db` is padded. A read can split or merge pages, and write them to `db`.
+    padding: RwLock<()>,
     unit: Mutex<UnitMeter>,
     /// Whether the feature level allows packs of records.
     may_pack: AtomicBool,
@@ -90,6 +99,7 @@ impl SledStore {
             meta,
             db,
             file,
+            padding: RwLock::default(),
             unit: Mutex::default(),
             may_pack: AtomicBool::new(level >= pack::LEVEL),
             _lock: lock,
@@ -109,6 +119,32 @@ impl SledStore {
         })
     }
 
+    /// Pads `db` with zeros to a multiple of [`GROWTH_BYTES`], so that the following syncs need not write a new length
+    /// and new blocks to the metadata of the file system. sled's recovery also fills the rest of a segment with zeros.
+    fn pad_file(&self) -> io::Result<()> {
+        let len = || (&self.file).seek(SeekFrom::End(0));
+        if len()?.is_multiple_of(GROWTH_BYTES) {
+            return Ok(());
+        }
+        // The writer does not wait for a read: the next sync tries again.
+        let Ok(_exclusive) = self.padding.try_write() else {
+            return Ok(());
+        };
+        // After this flush, sled has no write in flight that the zeros could overwrite.
+        self.db.flush()?;
+        let mut end = len()?;
+        while !end.is_multiple_of(GROWTH_BYTES) {
+            let used = usize::try_from(end % ZEROS_BYTES as u64).expect("less than `ZEROS_BYTES`");
+            match self.file.write_all_at(&[0; ZEROS_BYTES][used..], end) {
+                Ok(()) => end += (ZEROS_BYTES - used) as u64,
+                // The unit itself has been written.
+                Err(error) if files::is_full(&error) => break,
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
     fn meter(&self) -> MutexGuard<'_, UnitMeter> {
         self.unit.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -123,11 +159,13 @@ impl std::fmt::Debug for SledStore {
 
 impl LogStore for SledStore {
     fn load(&self, slot: Slot) -> io::Result<Option<Bytes>> {
+        let _shared = self.padding.read().unwrap_or_else(PoisonError::into_inner);
         let value = self.meta.get(slot_key(slot))?;
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))
     }
 
     fn read(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<(u64, Bytes)>> {
+        let _shared = self.padding.read().unwrap_or_else(PoisonError::into_inner);
         let records = self.stored(range.clone()).flat_map(|stored| match stored {
             Ok((_, records)) => {
                 let wanted = records.into_iter().filter(|(index, _)| range.contains(index));
@@ -170,6 +208,7 @@ impl LogStore for SledStore {
 
     fn sync(&self) -> io::Result<()> {
         self.db.flush()?;
+        self.pad_file()?;
         self.file.sync_data()?;
         free_replaced_pages();
         self.meter().reset();
@@ -355,6 +394,23 @@ mod tests {
     use quorate_fuzz::Fuzz;
 
     use super::*;
+
+    #[test]
+    fn file_grows_in_steps_and_keeps_its_records() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, lock) = (dir.path().join("log"), Arc::new(tempfile::tempfile().unwrap()));
+        fs::create_dir(&path).unwrap();
+        let open = || SledStore::open(&path, SEGMENT_BYTES, FeatureLevel::NEWEST, Arc::clone(&lock)).unwrap();
+        let records: Vec<_> = (0..12_u64).map(|index| (index, Bytes::from(vec![7; 30_000]))).collect();
+        let store = open();
+        for unit in records.chunks(1) {
+            store.append(unit).unwrap();
+            store.sync().unwrap();
+            assert_eq!(store.file.metadata().unwrap().len() % GROWTH_BYTES, 0);
+        }
+        drop(store);
+        assert_eq!(open().read(0..u64::MAX, usize::MAX).unwrap(), records);
+    }
 
     #[test]
     fn begins_with_envelope_rejects_damaged_bytes() {
