@@ -42,6 +42,12 @@ const ZEROS_BYTES: usize = 4 << 10;
 /// it. sled exceeds the limit by some MiB.
 const CACHE_BYTES: u64 = 1 << 20;
 
+/// sled evicts pages from one of the 256 shards of its cache only after this many accesses to that shard.
+const ACCESSES_PER_EVICTION: usize = 64;
+
+/// Bytes of a value that count as one access: a shard evicts after 16 KiB, so that 4 MiB in all wait for an eviction.
+const BYTES_PER_ACCESS: usize = 256;
+
 /// How often replaced pages are freed after a sync. Each time frees some hundred: together, more than a unit replaces.
 const COLLECTIONS_PER_SYNC: usize = 8;
 
@@ -106,10 +112,21 @@ impl SledStore {
         })
     }
 
+    /// Accesses the page of `key` in proportion to the `len` bytes that were written to it or read from it.
+    ///
+    /// sled counts accesses, and not bytes. A scan accesses each page once, and would leave up to 16,384 in memory.
+    fn advance_eviction(&self, key: &[u8], len: usize) -> io::Result<()> {
+        for _ in 0..len.div_ceil(BYTES_PER_ACCESS).min(ACCESSES_PER_EVICTION) {
+            self.log.contains_key(key)?;
+        }
+        Ok(())
+    }
+
     /// Returns the keys under which records of `range` are stored, each with all of its records.
     fn stored(&self, range: Range<u64>) -> impl Iterator<Item = io::Result<(sled::IVec, Vec<(u64, Bytes)>)>> {
         let pairs = self.log.range(range.start.to_be_bytes()..).map(|pair| {
             let (key, value) = pair?;
+            self.advance_eviction(&key, value.len())?;
             let records = pack::decode(&key, &value)?;
             Ok((key, records))
         });
@@ -180,7 +197,9 @@ impl LogStore for SledStore {
         self.meter().count(records.iter().map(|(_, value)| value.len()))?;
         // Not as a batch: for that, sled writes to the disk one more time.
         for (key, value) in pack::encode(records, self.may_pack.load(Ordering::Relaxed)) {
-            self.log.insert(key, value)?;
+            let len = value.len();
+            self.log.insert(&key, value)?;
+            self.advance_eviction(&key, len)?;
         }
         Ok(())
     }
