@@ -4,9 +4,13 @@ use std::{collections::VecDeque, ops::Range};
 
 use crate::record::Record;
 
-/// Maximum memory of the cached records: about one second of writes at full speed. Followers that lag further behind
-/// are served from the engine.
+/// Maximum memory of the cached records. Followers that lag further behind are served from the engine.
 const TAIL_BYTES_MAX: usize = 4 << 20;
+
+/// Memory beyond which only the last [`RECENT_RECORDS`] durable records stay cached. The rest of the maximum is for
+/// large records, of which a few would displace those that are still being replicated or applied.
+const TAIL_BYTES_TARGET: usize = 1 << 20;
+const RECENT_RECORDS: u64 = 64;
 
 /// Memory of a record besides its frame: its entry in the tail, and the reference count of the shared bytes.
 const OVERHEAD_BYTES: usize = size_of::<Record>() + 32;
@@ -72,6 +76,8 @@ impl Tail {
     /// Removes durable records, which are before index `durable`, until the tail is within its limit.
     pub(crate) fn evict(&mut self, durable: u64) {
         while self.bytes > TAIL_BYTES_MAX && self.start < durable && self.drop_first() {}
+        let recent = durable.saturating_sub(RECENT_RECORDS);
+        while self.bytes > TAIL_BYTES_TARGET && self.start < recent && self.drop_first() {}
     }
 
     fn drop_first(&mut self) -> bool {
@@ -127,6 +133,18 @@ mod tests {
         assert_eq!(entries(&tail, 0..100), ["6", "7"]);
         tail.truncate(2);
         assert_eq!((tail.start(), tail.bytes), (2, 0));
+    }
+
+    #[test]
+    fn evict_exceeds_the_target_only_for_recent_records() {
+        for (len, cached) in [(10_330, 100), (30_000, RECENT_RECORDS)] {
+            let mut tail = Tail::starting_at(0);
+            for index in 0..120 {
+                tail.push(Record::new(index, 0, Bytes::from(vec![0; len])).unwrap());
+            }
+            tail.evict(120);
+            assert_eq!(tail.start(), 120 - cached, "records of {len} bytes");
+        }
     }
 
     #[test]
