@@ -11,6 +11,6 @@ pub trait Clock: fmt::Debug + Send + Sync + 'static {
     /// Comparable only with other readings of the same clock. Never send it to another member.
     fn now(&self) -> Duration;
 
-    /// Milliseconds of wall-clock time since the Unix epoch. For display only: no decision depends on it.
+    /// Milliseconds of wall-clock time since the Unix epoch. For display and to align batches: no result depends on it.
     fn wall_ms(&self) -> u64;
 }

@@ -197,7 +197,18 @@ impl CallerRegistry {
     /// of copies. The load is ignored unless the caller may also use the lease.
     pub async fn renew_leases(
         &self,
+        leases: Vec<(LeaseId, Option<Load>)>,
+        time_left: Duration,
+    ) -> Result<WithHeader<Vec<Renewed>>, Error> {
+        self.renew_leases_paced(leases, false, time_left).await
+    }
+
+    /// Like [`Self::renew_leases`]. With `is_routine`, the caller has no work that waits for the result, and leases
+    /// with much time left may wait up to 200 ms to share a message with those of other callers.
+    pub async fn renew_leases_paced(
+        &self,
         mut leases: Vec<(LeaseId, Option<Load>)>,
+        is_routine: bool,
         time_left: Duration,
     ) -> Result<WithHeader<Vec<Renewed>>, Error> {
         let deadline = self.shared.deadline(time_left);
@@ -218,7 +229,7 @@ impl CallerRegistry {
         }
         let mut allowed = leases.clone();
         allowed.retain(|(id, _)| refused.binary_search(id).is_err());
-        let mut renewals = self.shared.lessor.renew(allowed, &share, &deadline).await?;
+        let mut renewals = self.shared.lessor.renew(allowed, is_routine, &share, &deadline).await?;
         if !refused.is_empty() {
             renewals.extend(refused.into_iter().map(|id| (id, Renewal::Unknown)));
             renewals.sort_by_key(|(id, _)| *id);
@@ -252,7 +263,7 @@ impl CallerRegistry {
         deadline: &Deadline,
     ) -> Result<Vec<(LeaseId, Renewal)>, Error> {
         let share = self.share_of_renewals(leases.len())?;
-        self.shared.lessor.renew(leases, &share, deadline).await
+        self.shared.lessor.renew(leases, false, &share, deadline).await
     }
 
     /// Counts renewals towards the share of the caller.

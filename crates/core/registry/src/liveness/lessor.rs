@@ -18,6 +18,7 @@
 
 mod lapses;
 mod lease_clock;
+mod pacing;
 mod promotion;
 mod renewal_batcher;
 mod replicator;
@@ -105,6 +106,8 @@ struct Shared {
     /// Incremented when the outcome of proposed lapses is known.
     settled_lapses: watch::Sender<u64>,
     is_armed: watch::Sender<bool>,
+    /// The arrival of the last routine renewal, on the clock of this member.
+    last_routine_ms: AtomicU64,
     renewals: quorate_model::Counter,
     resets: quorate_model::Counter,
     /// The number of load changes, see [`LeaseTable::load_changes`].
@@ -130,6 +133,7 @@ impl Lessor {
             is_complete: watch::Sender::default(),
             settled_lapses: watch::Sender::default(),
             is_armed: watch::Sender::default(),
+            last_routine_ms: AtomicU64::new(0),
             renewals: consensus.counters().declare(
                 "quorate_renewals_total",
                 "Lease renewals that clients sent to the member",
@@ -154,18 +158,20 @@ impl Lessor {
     }
 
     /// Renews leases through the leader, each with the load that its holder reports, if any. Returns the result for
-    /// each lease in the order of their ids.
+    /// each lease in the order of their ids. Routine renewals may wait for those of other clients.
     #[boxed]
     pub(crate) async fn renew(
         &self,
         leases: Vec<(LeaseId, Option<Load>)>,
+        is_routine: bool,
         share: &Arc<Share>,
         deadline: &Deadline,
     ) -> Result<Vec<(LeaseId, Renewal)>, Error> {
         self.shared.renewals.add(leases.len());
         let received_at = self.shared.clock.now();
+        let is_paced = is_routine && self.shared.should_pace(&leases, received_at);
         deadline
-            .wait_for(self.batcher.renew(leases, share, received_at))
+            .wait_for(self.batcher.renew(leases, share, received_at, is_paced))
             .await?
     }
 
@@ -253,6 +259,19 @@ impl Shared {
     /// Returns whether any holder has ever reported a load.
     fn has_loads(&self) -> bool {
         self.load_changes.load(Ordering::Relaxed) > 0
+    }
+
+    /// Records a routine request. Returns whether a delay is harmless, and other requests are likely to share it.
+    fn should_pace(&self, leases: &[(LeaseId, Option<Load>)], now: Duration) -> bool {
+        let now_ms = lease_clock::as_ms(now);
+        let gap_ms = now_ms.saturating_sub(self.last_routine_ms.swap(now_ms, Ordering::Relaxed));
+        if gap_ms >= pacing::INTERVAL_MS || leases.len() > pacing::LEASES_MAX {
+            return false;
+        }
+        let table = self.table();
+        leases
+            .iter()
+            .all(|(id, load)| load.is_none() && table.can_wait(*id, now))
     }
 
     /// Prepares the table for a new leadership of this member.

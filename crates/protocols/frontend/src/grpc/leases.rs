@@ -81,7 +81,8 @@ impl leases_server::Leases for LeasesService {
         let connection = request.extensions().get::<ClientConnection>().cloned();
         let (registry, frames, _) = accept(request);
         let caller = registry.caller_key();
-        let respond = move |frames| keep_alive::renew(registry.clone(), frames);
+        let mut arrivals = keep_alive::Arrivals::default();
+        let respond = move |frames| keep_alive::renew(registry.clone(), frames, arrivals.note_batch());
         let responses = self.streams.open(caller, connection.as_ref(), frames, respond)?;
         Ok(Response::new(responses))
     }

@@ -24,6 +24,8 @@ pub(super) struct LeaseClock {
     last_tick: Duration,
     counted: Duration,
     uncounted: Duration,
+    /// The value of `counted` when time last did not count.
+    stopped_at: Duration,
 }
 
 // === impl LeaseClock ===
@@ -36,6 +38,7 @@ impl LeaseClock {
             last_tick: now,
             counted: START,
             uncounted: Duration::ZERO,
+            stopped_at: Duration::ZERO,
         }
     }
 
@@ -46,6 +49,9 @@ impl LeaseClock {
         let counts = passed.min(STEP_MAX).min(self.confirmed_part(confirmed));
         self.counted += counts;
         self.uncounted += passed.saturating_sub(counts);
+        if counts < passed {
+            self.stopped_at = self.counted;
+        }
         self.last_tick = now.max(self.last_tick);
     }
 
@@ -60,6 +66,12 @@ impl LeaseClock {
     /// [`STEP_MAX`], and never goes back behind the last one.
     pub(super) fn read_ms(&self, now: Duration) -> u64 {
         as_ms(self.counted + now.saturating_sub(self.last_tick).min(STEP_MAX))
+    }
+
+    /// Whether all time has counted since the reading `since_ms`. Readings just after a pause do not qualify: they may
+    /// belong to messages that waited during it.
+    pub(super) fn has_run_since(&self, since_ms: u64, now: Duration) -> bool {
+        since_ms > as_ms(self.stopped_at + STEP_MAX) && now <= self.last_tick + STEP_MAX
     }
 
     /// The time that did not count so far.

@@ -16,7 +16,10 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{Shared, index_of};
+use super::{
+    Shared, index_of,
+    pacing::{self, PacedQueue},
+};
 use crate::{CallerKey, Error, Share, TaskPolicy, Tasks, backoff::LEADER_RETRY, gather::gather};
 
 /// Requests that wait for a batch: some for each connection of a busy member.
@@ -39,6 +42,7 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(1_500);
 #[derive(Debug, Clone)]
 pub(super) struct RenewalBatcher {
     messages: mpsc::Sender<BatcherMessage>,
+    paced: mpsc::Sender<RenewalRequest>,
 }
 
 type RenewalResult = Result<Vec<(LeaseId, Renewal)>, Error>;
@@ -87,8 +91,12 @@ struct RenewalBatch {
 /// Starts the task that sends batches.
 pub(super) fn start(shared: Arc<Shared>, tasks: &Tasks) -> RenewalBatcher {
     let (sender, messages) = mpsc::channel(QUEUED_REQUESTS_MAX);
-    tasks.spawn("renewals", TaskPolicy::Essential, run(shared, messages));
-    RenewalBatcher { messages: sender }
+    let (paced, paced_queue) = pacing::channel();
+    tasks.spawn("renewals", TaskPolicy::Essential, run(shared, messages, paced_queue));
+    RenewalBatcher {
+        messages: sender,
+        paced,
+    }
 }
 
 // === impl RenewalBatcher ===
@@ -100,6 +108,7 @@ impl RenewalBatcher {
         mut leases: Vec<(LeaseId, Option<Load>)>,
         share: &Arc<Share>,
         received_at: Duration,
+        is_paced: bool,
     ) -> RenewalResult {
         sort_and_dedup(&mut leases);
         let (response, result) = oneshot::channel();
@@ -109,12 +118,20 @@ impl RenewalBatcher {
             response,
             share: Arc::clone(share),
         };
+        if is_paced && let Ok(permit) = self.paced.try_reserve() {
+            permit.send(request);
+        } else {
+            self.send_now(request)?;
+        }
+        result.await.map_err(|_| Error::stopping())?
+    }
+
+    fn send_now(&self, request: RenewalRequest) -> Result<(), Error> {
         let sent = self.messages.try_send(BatcherMessage::Renew(request));
         sent.map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => overloaded(format!("{QUEUED_REQUESTS_MAX} requests for renewals")),
             mpsc::error::TrySendError::Closed(_) => Error::stopping(),
-        })?;
-        result.await.map_err(|_| Error::stopping())?
+        })
     }
 
     /// Waits until all earlier renewals are being sent to the leader or, if this member leads, are in its table.
@@ -145,14 +162,16 @@ fn overloaded(what: String) -> Error {
     }
 }
 
-async fn run(shared: Arc<Shared>, mut messages: mpsc::Receiver<BatcherMessage>) {
+async fn run(shared: Arc<Shared>, mut messages: mpsc::Receiver<BatcherMessage>, mut paced: PacedQueue<RenewalRequest>) {
     let mut in_flight = FuturesUnordered::new();
     let mut received = Vec::new();
     let mut backlog = Backlog::default();
     loop {
         let can_receive = in_flight.len() < BATCHES_MAX;
+        let mut is_due = false;
         tokio::select! {
             biased;
+            () = paced.wait_due(&*shared.clock) => is_due = true,
             Some(()) = in_flight.next() => {}
             // Batches that complete in their first poll leave a backlog with nothing in flight.
             () = yield_now(), if can_receive && !backlog.turns.is_empty() => {}
@@ -166,6 +185,12 @@ async fn run(shared: Arc<Shared>, mut messages: mpsc::Receiver<BatcherMessage>) 
         if !backlog.turns.is_empty() {
             // New callers get their turn before the rest of the backlog.
             gather(&mut messages, &mut received, QUEUED_REQUESTS_MAX).await;
+        }
+        // Paced requests share any batch that leaves earlier, and come before a flush.
+        if is_due || !received.is_empty() {
+            for request in paced.drain() {
+                backlog.add(BatcherMessage::Renew(request));
+            }
         }
         for message in std::mem::take(&mut received) {
             backlog.add(message);
@@ -400,11 +425,23 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn paced_renewal_is_sent_at_once_if_the_queue_is_full() {
+        let ((messages, received), (paced, delayed)) = (mpsc::channel(9), mpsc::channel(1));
+        let (batcher, share) = (RenewalBatcher { messages, paced }, request(&[], 0).share);
+        for expected in [(1, 0), (1, 1)] {
+            let mut renewing = Box::pin(batcher.renew(without_loads(&[1]), &share, Duration::ZERO, true));
+            assert!(futures::poll!(&mut renewing).is_pending());
+            assert_eq!((delayed.len(), received.len()), expected);
+        }
+    }
+
+    #[tokio::test]
     async fn cancelled_renewals_count_until_they_leave_the_queue() {
         let (messages, mut received) = mpsc::channel(9);
-        let (batcher, limit) = (RenewalBatcher { messages }, limit());
+        let (paced, _queue) = pacing::channel();
+        let (batcher, limit) = (RenewalBatcher { messages, paced }, limit());
         let share = Arc::new(limit.acquire(CallerKey::Unknown, 2).unwrap());
-        let mut renewing = Box::pin(batcher.renew(without_loads(&[1, 2]), &share, Duration::ZERO));
+        let mut renewing = Box::pin(batcher.renew(without_loads(&[1, 2]), &share, Duration::ZERO, false));
         assert!(futures::poll!(&mut renewing).is_pending());
         drop(renewing);
         drop(share);

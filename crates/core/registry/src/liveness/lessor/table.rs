@@ -29,6 +29,7 @@ use quorate_state::{LeaseRecord, State, lease_revision};
 
 use super::{
     lease_clock::{LeaseClock, as_ms},
+    pacing,
     wheel::{SlotNumber, Wheel},
 };
 use crate::ascending::AscendingLookup;
@@ -409,6 +410,17 @@ impl LeaseTable {
         Some(LeaseTiming {
             renewed_ago: Duration::from_millis(age_ms),
             remaining: Duration::from_millis(u64::from(ttl.get()).saturating_sub(age_ms)),
+        })
+    }
+
+    /// Whether the renewal of a lease can be delayed: its TTL is long, and half of it is certainly left.
+    pub(super) fn can_wait(&self, id: LeaseId, now: Duration) -> bool {
+        self.entries.get(&id).is_some_and(|entry| {
+            let ttl_ms = entry.ttl.map_or(0, |ttl| u64::from(ttl.get()));
+            let age_ms = self.clock.read_ms(now).saturating_sub(entry.renewed_ms);
+            // The leader may have counted time that this member has not.
+            let is_age_known = !entry.is_estimate && self.clock.has_run_since(entry.renewed_ms, now);
+            is_age_known && ttl_ms >= pacing::TTL_MIN_MS && age_ms <= ttl_ms / 2
         })
     }
 

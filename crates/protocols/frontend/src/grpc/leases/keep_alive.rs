@@ -12,7 +12,7 @@ use quorate_gateway::ClientConnection;
 use quorate_model::{Clock, LeaseId, Load};
 use quorate_proto::{registry as pb, request::KeepAlive, status::Reason};
 use quorate_registry::{CallerKey, CallerRegistry, Error, LimitReports};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
@@ -33,6 +33,10 @@ const LEASES_PER_BATCH_MAX: usize = 1_024;
 /// Batches of one stream that are processed concurrently. Flow control holds back further frames.
 const BATCHES_MAX: usize = 8;
 
+/// Frames are routine after this time without a frame. It is well above the delay of a routine renewal, so that a
+/// client that sends each frame after the previous response is delayed only once.
+const ROUTINE_AFTER: Duration = Duration::from_millis(750);
+
 /// The responses of a stream.
 pub(super) type Responses = BoxStream<'static, KeepAliveResult>;
 
@@ -47,6 +51,20 @@ type KeepAliveResult = Result<pb::KeepAliveResponse, Status>;
 pub(super) struct KeepAliveStreams {
     slots: Arc<StreamSlots>,
     stopping: CancellationToken,
+}
+
+/// The arrival of the last batch of a stream.
+#[derive(Debug, Default)]
+pub(super) struct Arrivals(Option<Instant>);
+
+// === impl Arrivals ===
+
+impl Arrivals {
+    /// Returns whether the batch that arrives now is routine. The first one is not, because it may be a retry.
+    pub(super) fn note_batch(&mut self) -> bool {
+        let now = Instant::now();
+        self.0.replace(now).is_some_and(|last| now >= last + ROUTINE_AFTER)
+    }
 }
 
 // === impl KeepAliveStreams ===
@@ -70,7 +88,7 @@ impl KeepAliveStreams {
         caller: CallerKey,
         connection: Option<&ClientConnection>,
         frames: impl Stream<Item = Frame> + Send + Unpin + 'static,
-        respond: impl Fn(Frames) -> F + Send + 'static,
+        respond: impl FnMut(Frames) -> F + Send + 'static,
     ) -> Result<Responses, Status>
     where
         F: Future<Output = Vec<KeepAliveResult>> + Send + 'static,
@@ -159,7 +177,7 @@ fn with_slot<T>(slot: Arc<StreamSlot>, responses: impl Stream<Item = T>) -> impl
 ///
 /// An invalid frame ends the stream, and so does the loss of the caller's token. If a renewal fails for another reason,
 /// the responses contain the reason, and the stream continues.
-pub(super) async fn renew(registry: CallerRegistry, frames: Frames) -> Vec<KeepAliveResult> {
+pub(super) async fn renew(registry: CallerRegistry, frames: Frames, is_routine: bool) -> Vec<KeepAliveResult> {
     let mut parsed = Vec::with_capacity(frames.len());
     let mut invalid = None;
     for frame in frames {
@@ -174,13 +192,13 @@ pub(super) async fn renew(registry: CallerRegistry, frames: Frames) -> Vec<KeepA
     let mut responses = if parsed.is_empty() {
         Vec::new()
     } else {
-        renew_all(&registry, parsed).await
+        renew_all(&registry, parsed, is_routine).await
     };
     responses.extend(invalid);
     responses
 }
 
-async fn renew_all(registry: &CallerRegistry, frames: Vec<ParsedFrame>) -> Vec<KeepAliveResult> {
+async fn renew_all(registry: &CallerRegistry, frames: Vec<ParsedFrame>, is_routine: bool) -> Vec<KeepAliveResult> {
     let leases = frames.iter().flat_map(|(_, leases)| leases).copied().collect();
     let response = |header: &pb::ResponseHeader, frame, renewed, failure: &str| {
         Ok(pb::KeepAliveResponse {
@@ -190,7 +208,7 @@ async fn renew_all(registry: &CallerRegistry, frames: Vec<ParsedFrame>) -> Vec<K
             failure: failure.to_owned(),
         })
     };
-    match registry.renew_leases(leases, FRAME_TIMEOUT).await {
+    match registry.renew_leases_paced(leases, is_routine, FRAME_TIMEOUT).await {
         Ok(result) => {
             let header = response::header(result.header);
             let mut results = result.value.into_iter().peekable();

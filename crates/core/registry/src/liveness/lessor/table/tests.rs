@@ -633,3 +633,34 @@ fn lease_in_the_middle_of_the_mass_lapse_of_another_token_does_not_wait() {
     assert!(taken.contains(&leases[6]), "{taken:?}");
     assert_eq!(node.due().len(), 11);
 }
+
+#[test]
+fn renewal_can_wait_only_while_half_of_the_ttl_is_certainly_left() {
+    let mut node = Node::new();
+    let id = node.grant();
+    let can_wait = |node: &Node| node.table.can_wait(id, node.now);
+    assert!(!can_wait(&node), "the age is an estimate");
+    node.renew(id);
+    node.advance(TTL / 2);
+    assert!(can_wait(&node));
+    node.advance(TTL / 10);
+    assert!(!can_wait(&node), "the renewal is late");
+    node.renew(id);
+    node.now += TTL;
+    assert!(!can_wait(&node), "the process has just resumed");
+    node.advance(TTL / 10);
+    assert!(!can_wait(&node), "the age lacks the pause");
+    node.renew(id);
+    assert!(can_wait(&node));
+    node.lapse(id);
+    assert!(!can_wait(&node), "the lease has lapsed");
+}
+
+#[test]
+fn renewal_with_a_short_ttl_cannot_wait() {
+    let mut node = Node::new();
+    let id = node.grant();
+    node.renew(id);
+    node.table.entries.get_mut(&id).unwrap().ttl = NonZeroU32::new(5_999);
+    assert!(!node.table.can_wait(id, node.now));
+}

@@ -180,3 +180,12 @@ async fn frames_that_arrive_together_are_processed_together_up_to_the_limits() {
     assert_eq!(answered, FRAMES_PER_BATCH_MAX + 4);
     assert_eq!(*batches.lock().unwrap(), [FRAMES_PER_BATCH_MAX, 3, 1]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn first_and_consecutive_frames_are_not_routine() {
+    let mut arrivals = Arrivals::default();
+    for (gap_ms, is_routine) in [(5_000, false), (5_000, true), (210, false), (3, false), (2_000, true)] {
+        advance(Duration::from_millis(gap_ms)).await;
+        assert_eq!(arrivals.note_batch(), is_routine, "after {gap_ms} ms");
+    }
+}
