@@ -16,8 +16,16 @@ use tokio::{
 
 use super::{Shared, promotion::LEASES_PER_PART};
 
-/// The longest time between two messages to a member: without renewals, an empty one is sent.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
+/// The longest time between two messages to a member: without renewals, an empty one is sent. It finds a member that
+/// has restarted and needs the table. Paced renewals are more frequent.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The interval at which changes without a notification are found: of the membership, of the completeness of the table,
+/// and grants.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long renewals are collected for a learner. No acknowledgement waits for it.
+const LEARNER_DELAY: Duration = Duration::from_millis(100);
 
 /// How long a member has to store a message.
 const REPLICATE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -44,6 +52,8 @@ struct MemberStream<'a> {
     /// The number of the next message.
     sequence: u64,
     has_sent_table: bool,
+    /// The membership at the last message, if that contained all remaining updates.
+    caught_up_at: Option<u64>,
 }
 
 /// The contents of a message.
@@ -93,7 +103,7 @@ pub(super) async fn run(shared: &Shared, leadership: Leadership) {
             // Without other members, this member alone is the majority.
             _ = new_renewals.changed(), if replicated.is_empty() => {}
             // Members that join or leave change the majorities.
-            () = sleep(HEARTBEAT_INTERVAL) => {}
+            () = sleep(CHECK_INTERVAL) => shared.notify_updates(),
         }
     }
 }
@@ -113,6 +123,7 @@ async fn replicate_to(
             member,
             sequence: 0,
             has_sent_table: false,
+            caught_up_at: None,
         };
         match stream.run().await {
             Err(StreamError::Restart) => sleep(RETRY_AFTER).await,
@@ -141,7 +152,8 @@ impl MemberStream<'_> {
             }
             self.record_position(from);
             while !complete.has_changed().unwrap_or(false) {
-                from = self.send_updates(from, &mut new_renewals).await?;
+                self.wait_for_updates(from, &mut new_renewals, &complete).await;
+                from = self.send_updates(from).await?;
             }
         }
     }
@@ -166,12 +178,31 @@ impl MemberStream<'_> {
         }
     }
 
-    /// Waits for renewals after `from`, and sends them, or an empty message if there are none. Returns the position up
-    /// to which they were sent.
-    async fn send_updates(&mut self, from: u64, new_renewals: &mut watch::Receiver<()>) -> Result<u64, StreamError> {
+    /// Waits until the next message is due: for the renewals after `from`, another membership, a complete table, or as
+    /// a heartbeat.
+    async fn wait_for_updates(
+        &self,
+        from: u64,
+        new_renewals: &mut watch::Receiver<()>,
+        complete: &watch::Receiver<Option<Leadership>>,
+    ) {
+        let Some(index) = self.caught_up_at else { return };
+        let consensus = &self.shared.consensus;
+        let has_updates = || self.shared.table().updates_end() > from;
         new_renewals.mark_unchanged();
-        if self.shared.table().updates_end() <= from {
-            let _idle = timeout(HEARTBEAT_INTERVAL, new_renewals.changed()).await;
+        let any_change = async {
+            while !has_updates() && consensus.voter_sets().index == index && !complete.has_changed().unwrap_or(false) {
+                // The sender is never dropped.
+                let _ignored = new_renewals.changed().await;
+            }
+        };
+        let _idle = timeout(HEARTBEAT_INTERVAL, any_change).await;
+        if !has_updates() {
+            return;
+        }
+        if !consensus.voter_sets().voters().contains(&self.member) {
+            sleep(LEARNER_DELAY).await;
+            return;
         }
         let enough = async {
             while self.shared.table().updates_end() < from + BATCH_RENEWALS {
@@ -180,6 +211,11 @@ impl MemberStream<'_> {
             }
         };
         let _collected = timeout(BATCH_DELAY, enough).await;
+    }
+
+    /// Sends the renewals after `from`, or an empty message if there are none. Returns the position up to which they
+    /// were sent.
+    async fn send_updates(&mut self, from: u64) -> Result<u64, StreamError> {
         let now = self.shared.clock.now();
         // Loaded before the end of the log: every renewal that was acknowledged under an earlier membership is in the
         // log by then.
@@ -211,6 +247,10 @@ impl MemberStream<'_> {
             replaces: matches!(kind, MessageKind::LastTablePart | MessageKind::TablePart),
         };
         self.sequence += 1;
+        self.caught_up_at = match kind {
+            MessageKind::AllUpdates { index } => Some(index),
+            MessageKind::SomeUpdates | MessageKind::TablePart | MessageKind::LastTablePart => None,
+        };
         let outcome = self
             .shared
             .consensus
