@@ -46,6 +46,14 @@ pub(crate) trait ConsensusApi: Clone + Send + Sync + 'static {
         time_left: Duration,
     ) -> impl Future<Output = Result<LogIndex, ReadIndexError>> + Send;
 
+    fn background_read_index(
+        &self,
+        leader: MemberId,
+        time_left: Duration,
+    ) -> impl Future<Output = Result<LogIndex, ReadIndexError>> + Send {
+        self.read_index(leader, time_left)
+    }
+
     fn wait_applied(&self, index: LogIndex) -> impl Future<Output = Result<(), Stopping>> + Send;
 
     fn view(&self) -> Arc<State>;
@@ -105,6 +113,10 @@ impl ConsensusApi for Consensus {
 
     async fn read_index(&self, leader: MemberId, time_left: Duration) -> Result<LogIndex, ReadIndexError> {
         self.read_index(leader, time_left).await
+    }
+
+    async fn background_read_index(&self, leader: MemberId, time_left: Duration) -> Result<LogIndex, ReadIndexError> {
+        self.background_read_index(leader, time_left).await
     }
 
     async fn wait_applied(&self, index: LogIndex) -> Result<(), Stopping> {

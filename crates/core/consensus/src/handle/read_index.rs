@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
 use openraft::{
-    RaftState, ReadPolicy, ServerState,
+    LinearizerOption, RaftState, ServerState,
     errors::{LinearizableReadError, RaftError},
 };
 use quorate_model::{LogIndex, MemberId};
@@ -19,6 +19,9 @@ use crate::{
     error::ReadIndexError,
     type_config::{RaftPosition, TypeConfig},
 };
+
+/// The longest heartbeat interval for which a request in the background waits. The wait adds to the staleness.
+const HEARTBEAT_WAIT_MAX: Duration = Duration::from_millis(100);
 
 /// The member that requests a read index, and its raft position.
 #[derive(Debug, Clone, Copy)]
@@ -32,12 +35,31 @@ impl Consensus {
     /// call.
     #[boxed]
     pub async fn read_index(&self, leader: MemberId, time_left: Duration) -> Result<LogIndex, ReadIndexError> {
+        self.request_read_index(leader, false, time_left).await
+    }
+
+    /// Like [`Self::read_index`], but the leader waits for its next regular heartbeat instead of sending one.
+    #[boxed]
+    pub async fn background_read_index(
+        &self,
+        leader: MemberId,
+        time_left: Duration,
+    ) -> Result<LogIndex, ReadIndexError> {
+        self.request_read_index(leader, true, time_left).await
+    }
+
+    async fn request_read_index(
+        &self,
+        leader: MemberId,
+        background: bool,
+        time_left: Duration,
+    ) -> Result<LogIndex, ReadIndexError> {
         if leader == self.identity.member_id {
-            return self.read_index_locally(None, time_left).await;
+            return self.read_index_locally(None, background, time_left).await;
         }
         let result = tokio::select! {
             biased;
-            result = timeout(time_left, self.forward_read_index(leader)) => result,
+            result = timeout(time_left, self.forward_read_index(leader, background)) => result,
             () = self.wait_replaced(leader) => return Err(ReadIndexError::NotLeader(None)),
         };
         result.unwrap_or_else(|_| {
@@ -48,14 +70,14 @@ impl Consensus {
         })
     }
 
-    async fn forward_read_index(&self, leader: MemberId) -> Result<LogIndex, ReadIndexError> {
+    async fn forward_read_index(&self, leader: MemberId, background: bool) -> Result<LogIndex, ReadIndexError> {
         let member = self.member(leader).ok_or(ReadIndexError::NotLeader(None))?;
         // Read from raft itself: the metrics may be older than its last vote.
         let position = self.read_raft_state(RaftPosition::of).await;
         let position = position.map_err(|fatal| unconfirmed(fatal.to_string()))?;
         let (leader, disk) = (leader.get(), &self.disk_reports);
         self.peer_channels
-            .read_index(leader, &member.info, position, disk)
+            .read_index(leader, &member.info, position, background, disk)
             .await
     }
 
@@ -64,6 +86,7 @@ impl Consensus {
     pub(crate) async fn read_index_locally(
         &self,
         requester: Option<Follower>,
+        background: bool,
         time_left: Duration,
     ) -> Result<LogIndex, ReadIndexError> {
         let confirmed = async {
@@ -72,15 +95,18 @@ impl Consensus {
             {
                 return Ok(index);
             }
-            self.confirm_with_quorum().await
+            self.confirm_with_quorum(background).await
         };
         let confirmed = timeout(time_left, confirmed).await;
         confirmed.unwrap_or_else(|_| Err(unconfirmed("no quorum responded in time".to_owned())))
     }
 
     /// Confirms the leadership with heartbeats to the other members.
-    async fn confirm_with_quorum(&self) -> Result<LogIndex, ReadIndexError> {
-        match self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
+    async fn confirm_with_quorum(&self, background: bool) -> Result<LogIndex, ReadIndexError> {
+        let sends_heartbeat = !background || self.timing.heartbeat > HEARTBEAT_WAIT_MAX;
+        // With an age of zero, only responses to messages that are sent from now on count.
+        let option = LinearizerOption::new(Some(Duration::ZERO), sends_heartbeat);
+        match self.raft.get_read_linearizer(option).await {
             Ok(linearizer) => Ok(LogIndex::new(linearizer.read_log_id().index())),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
                 Err(ReadIndexError::NotLeader(member_id(forward.leader_id)))

@@ -106,3 +106,16 @@ async fn old_responses_confirm_no_read_of_a_deposed_leader() {
     let (written, ()) = tokio::join!(write, failover);
     written.expect("the entry was on all members");
 }
+
+#[tokio::test]
+async fn background_read_index_needs_a_quorum_after_the_request() {
+    let cluster = Cluster::without_elections(2).await;
+    let leader = cluster.leader().await;
+    cluster.write(leader, 1).await;
+    let (node, id) = (cluster.node(leader), MemberId::try_from(leader).unwrap());
+    let index = node.background_read_index(id, READ_TIME).await.unwrap();
+    assert_eq!(index, node.view().applied());
+    cluster.network.refuse(leader, 3 - leader);
+    let read = node.background_read_index(id, UNCONFIRMED_READ_TIMEOUT).await;
+    assert!(matches!(read, Err(ReadIndexError::Unconfirmed(_))), "{read:?}");
+}

@@ -319,3 +319,22 @@ async fn member_that_the_leader_does_not_reach_becomes_ready_only_when_it_does()
     requests.recv().await.unwrap().respond(Ok(5));
     readiness.subscribe().wait_for(|ready| *ready).await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn measurements_follow_the_heartbeat_unless_the_leader_is_distant() {
+    let (_script, mut requests, reader) = set_up();
+    let tasks = Tasks::new(Handle::current());
+    reader.start_meter(&Readiness::default(), &tasks, &tasks);
+    let mut request = requests.recv().await.unwrap();
+    for (wait_ms, pause_ms) in [(10, 90), (70, 80), (20, 80), (60, 80), (60, 80), (60, 40)] {
+        tokio::time::sleep(Duration::from_millis(wait_ms)).await;
+        request.respond(Ok(5));
+        let confirmed_at = tokio::time::Instant::now();
+        request = requests.recv().await.unwrap();
+        let pause = confirmed_at.elapsed();
+        assert!(
+            pause.as_millis().abs_diff(pause_ms) <= 2,
+            "{pause:?}, not {pause_ms} ms"
+        );
+    }
+}
