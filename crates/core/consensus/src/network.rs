@@ -3,6 +3,7 @@
 mod callers;
 mod channel;
 mod client;
+mod commit_notices;
 mod forward;
 mod heartbeat_responder;
 mod heartbeat_stream;

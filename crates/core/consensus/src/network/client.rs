@@ -19,7 +19,7 @@ use tokio::time::{Instant, timeout};
 use tonic::{Status, Streaming};
 
 use super::{
-    Locator, MESSAGE_LEN_MAX, channel,
+    Locator, MESSAGE_LEN_MAX, channel, commit_notices,
     heartbeat_stream::HeartbeatStream,
     identity::{AttachIdentity, IdentifiedChannel, SenderInfo},
     in_flight::InFlight,
@@ -244,14 +244,20 @@ impl PeerClient {
         let sent = Arc::clone(&in_flight);
         let requests = Arc::clone(&self.next_round).merge_commits(requests);
         let requests = requests.map(move |request| {
-            sent.note(&request);
-            wire::append_to_wire(request)
+            let is_commit_notice = sent.note(&request);
+            pb::AppendRequest {
+                is_commit_notice,
+                ..wire::append_to_wire(request)
+            }
         });
         let opened = match timeout(REPLICATION_STALL_LIMIT, self.client.append(requests)).await {
             Ok(opened) => opened,
             Err(_) => Err(Status::deadline_exceeded("no response in time")),
         };
         let response = opened.map_err(|status| unreachable(&status))?;
+        if response.metadata().contains_key(commit_notices::ACCEPTED) {
+            in_flight.allow_notices();
+        }
         Ok(AppendResponses {
             peer: self,
             leadership,

@@ -9,7 +9,10 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{
+        Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
@@ -21,15 +24,29 @@ use crate::type_config::{LogId, TypeConfig};
 /// Their number is limited by raft and the flow control of the connection. Raft registers a request when it hands it
 /// out, and its runtime has one thread: no response is processed between that and `note`.
 #[derive(Debug, Default)]
-pub(super) struct InFlight(Mutex<VecDeque<Option<LogId>>>);
+pub(super) struct InFlight {
+    ends: Mutex<VecDeque<Option<LogId>>>,
+    allows_notices: AtomicBool,
+}
 
 // === impl InFlight ===
 
 impl InFlight {
-    /// Records a request that is about to be sent.
-    pub(super) fn note(&self, request: &AppendEntriesRequest<TypeConfig>) {
+    /// Records that the peer accepts [commit notices](super::commit_notices).
+    pub(super) fn allow_notices(&self) {
+        self.allows_notices.store(true, Ordering::Relaxed);
+    }
+
+    /// Records a request that is about to be sent. Returns whether to send it as a commit notice.
+    pub(super) fn note(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
         let last = request.entries.last().map(|entry| entry.log_id);
-        self.ends().push_back(last.or(request.prev_log_id));
+        let mut ends = self.ends();
+        // Raft would apply an outstanding response to the notice as well.
+        let is_notice = last.is_none() && ends.is_empty() && self.allows_notices.load(Ordering::Relaxed);
+        if !is_notice {
+            ends.push_back(last.or(request.prev_log_id));
+        }
+        is_notice
     }
 
     /// Whether every request has a response.
@@ -49,7 +66,7 @@ impl InFlight {
     }
 
     fn ends(&self) -> MutexGuard<'_, VecDeque<Option<LogId>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ends.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -115,6 +132,18 @@ mod tests {
         for last in [8, 10, 11] {
             assert!(!in_flight.is_ambiguous(&Ok(Some(id(last)))));
         }
+    }
+
+    #[test]
+    fn empty_request_is_a_notice_only_if_accepted_and_no_response_is_outstanding() {
+        assert!(!InFlight::default().note(&request(8, 8)));
+        let in_flight = InFlight::default();
+        in_flight.allow_notices();
+        assert!(in_flight.note(&request(8, 8)));
+        assert!(in_flight.is_empty());
+        assert!(!in_flight.note(&request(8, 9)));
+        assert!(!in_flight.note(&request(9, 9)));
+        assert!(in_flight.is_ambiguous(&Ok(Some(id(9)))));
     }
 
     #[test]

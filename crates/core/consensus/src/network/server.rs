@@ -12,12 +12,14 @@ use quorate_proto::peer as pb;
 use tokio::{sync::Semaphore, time::timeout};
 use tonic::{
     Request, Response, Status, Streaming,
+    metadata::MetadataValue,
     service::{Routes, interceptor::InterceptedService},
 };
 
 use super::{
     Applicant, MESSAGE_LEN_MAX, MembershipHandler,
     callers::{CallerHandler, CallersService},
+    commit_notices::{self, ReceivedRequests},
     heartbeat_responder,
     identify::report_to_wire,
     identity::{self, CheckIdentity},
@@ -151,9 +153,12 @@ impl pb::raft_server::Raft for PeerService {
         let mut requests = request.into_inner();
         let first = requests.message().await?;
         let are_heartbeats = first.as_ref().is_some_and(|first| first.is_heartbeat);
+        let received = ReceivedRequests::default();
+        let pending = received.clone();
         // A failed or malformed request ends the stream; the leader notices and opens another one.
         let requests = stream::iter(first.map(Ok))
             .chain(requests)
+            .inspect_ok(move |request: &pb::AppendRequest| received.push(request.is_commit_notice))
             .map(|request| Ok(wire::append_from_wire(request?)?));
         let requests = requests.inspect_err(|status: &Status| tracing::debug!(%status, "a replication stream failed"));
         let requests = requests.take_while(|request| future::ready(request.is_ok()));
@@ -165,8 +170,13 @@ impl pb::raft_server::Raft for PeerService {
         } else {
             self.consensus.raft().stream_append(requests).boxed()
         };
+        let results = results.filter(move |result| future::ready(pending.finish(matches!(result, Ok(Ok(_))))));
         let responses = results.map(|result| result.as_ref().map(wire::append_result_to_wire).map_err(unavailable));
-        Ok(Response::new(responses.boxed()))
+        let mut response: Response<Self::AppendStream> = Response::new(responses.boxed());
+        response
+            .metadata_mut()
+            .insert(commit_notices::ACCEPTED, MetadataValue::from_static("1"));
+        Ok(response)
     }
 
     async fn ping(&self, request: Request<Streaming<pb::PingRequest>>) -> Result<Response<pb::PingResponse>, Status> {

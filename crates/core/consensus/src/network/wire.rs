@@ -247,6 +247,7 @@ pub(crate) fn append_to_wire(request: AppendEntriesRequest<TypeConfig>) -> pb::A
         entries: request.entries.into_iter().map(entry_to_wire).collect(),
         leader_commit: optional_log_id(request.leader_commit.as_ref()),
         is_heartbeat: false,
+        is_commit_notice: false,
     }
 }
 
