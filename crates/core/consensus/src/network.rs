@@ -16,6 +16,7 @@ mod members;
 mod ping_stream;
 mod probes;
 mod propagation;
+mod proposal_streams;
 mod proposed_command;
 mod recall;
 mod renewals;

@@ -104,6 +104,9 @@ impl FeatureLevel {
     /// The level from which there are quotas.
     pub const QUOTAS: Self = Self(4);
 
+    /// The level from which followers forward commands on streams.
+    pub const PROPOSAL_STREAMS: Self = Self(4);
+
     /// The level with this number, which may be higher than this version supports.
     pub const fn new(level: u8) -> Self {
         Self(level)

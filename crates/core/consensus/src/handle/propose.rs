@@ -68,9 +68,10 @@ impl Consensus {
         if self.health.with_link(leader, |link| link.state()) == Some(LinkState::Down) {
             return Err(ProposeError::NotLeader(None));
         }
+        let level = self.view().feature_level();
         tokio::select! {
             biased;
-            proposed = self.peer_channels.propose(leader.get(), &member.info, commands, time_left) => proposed,
+            proposed = self.peer_channels.propose(leader.get(), &member.info, level, commands, time_left) => proposed,
             () = self.wait_replaced(leader).then(|()| sleep(REPLACED_GRACE)) => {
                 let problem = format!("leader {} was replaced before it responded", member.label());
                 Err(ProposeError::OutcomeUnknown(problem))

@@ -19,6 +19,7 @@ use super::{
     client::RaftClient,
     identify::{identify, identity_from_wire},
     identity::{AttachIdentity, IdentifiedChannel, SenderInfo},
+    proposal_streams::ProposalStreams,
     wire,
 };
 use crate::{
@@ -29,7 +30,7 @@ use crate::{
 };
 
 type CallersClient = pb::callers_client::CallersClient<IdentifiedChannel>;
-type ForwardClient = pb::forward_client::ForwardClient<IdentifiedChannel>;
+pub(super) type ForwardClient = pb::forward_client::ForwardClient<IdentifiedChannel>;
 type MembersClient = pb::members_client::MembersClient<IdentifiedChannel>;
 type ProbesClient = pb::probes_client::ProbesClient<IdentifiedChannel>;
 type PropagationClient = pb::propagation_client::PropagationClient<IdentifiedChannel>;
@@ -45,6 +46,7 @@ pub(crate) struct PeerChannels {
     /// Locked for a look-up, never across an await.
     channels: Mutex<BTreeMap<(u64, ChannelPurpose), (MemberAddress, Channel)>>,
     is_member: IsMember,
+    proposal_streams: ProposalStreams,
 }
 
 /// The purpose of a connection: urgent requests do not wait behind large ones.
@@ -143,6 +145,7 @@ impl PeerChannels {
             locator,
             channels: Mutex::default(),
             is_member,
+            proposal_streams: ProposalStreams::default(),
         }
     }
 
@@ -156,6 +159,7 @@ impl PeerChannels {
         &self,
         leader: u64,
         info: &MemberInfo,
+        level: FeatureLevel,
         commands: Vec<ProposedCommand>,
         time_left: Duration,
     ) -> Result<Vec<Result<Applied, ProposeError>>, ProposeError> {
@@ -171,9 +175,18 @@ impl PeerChannels {
             timeout_ms,
             traced,
         };
-        let mut client = self.client(leader, info);
+        let call = async {
+            if level < FeatureLevel::PROPOSAL_STREAMS {
+                let mut client = self.client(leader, info);
+                return client.propose(request).await.map(tonic::Response::into_inner);
+            }
+            let client = || self.client(leader, info);
+            self.proposal_streams
+                .send(leader, &info.peer_address, client, request)
+                .await
+        };
+        let result = timeout(time_left, call).await;
         let leader = info.label(leader);
-        let result = timeout(time_left, client.propose(request)).await;
         let unknown = |problem: String| ProposeError::OutcomeUnknown(problem);
         let response = result
             .map_err(|_| unknown(format!("leader {leader} did not respond in time")))?
@@ -184,7 +197,7 @@ impl PeerChannels {
                 }
                 unknown(format!("leader {leader}: {}", status.message()))
             })?;
-        let proposed = response.into_inner().proposed;
+        let proposed = response.proposed;
         if proposed.len() != count {
             let outcomes = proposed.len();
             return Err(unknown(format!(

@@ -3,7 +3,7 @@
 use std::{pin::Pin, sync::Arc, time::Duration};
 
 use futures::{
-    Stream, StreamExt as _, TryStreamExt as _,
+    FutureExt as _, Stream, StreamExt as _, TryStreamExt as _,
     future::{self, BoxFuture},
     stream,
 };
@@ -274,18 +274,22 @@ async fn next_part(
 
 #[tonic::async_trait]
 impl pb::forward_server::Forward for PeerService {
+    type ProposeEachStream = Pin<Box<dyn Stream<Item = Result<pb::ProposeResponse, Status>> + Send>>;
+
     async fn propose(&self, request: Request<pb::ProposeRequest>) -> Result<Response<pb::ProposeResponse>, Status> {
-        let pb::ProposeRequest {
-            commands,
-            timeout_ms,
-            traced,
-        } = request.into_inner();
-        let commands = proposed_command::received(commands, &traced);
-        let time_left = Duration::from_millis(timeout_ms.into());
-        let proposed = self.consensus.propose_all_locally(commands, time_left).await;
-        Ok(Response::new(pb::ProposeResponse {
-            proposed: proposed.into_iter().map(proposed_to_wire).collect(),
-        }))
+        Ok(Response::new(
+            propose_locally(self.consensus.clone(), request.into_inner()).await,
+        ))
+    }
+
+    async fn propose_each(
+        &self,
+        request: Request<Streaming<pb::ProposeRequest>>,
+    ) -> Result<Response<Self::ProposeEachStream>, Status> {
+        let consensus = self.consensus.clone();
+        let respond =
+            move |request: pb::ProposeRequest| propose_locally(consensus.clone(), request).map(Ok::<_, Status>);
+        Ok(Response::new(request.into_inner().and_then(respond).boxed()))
     }
 
     async fn read_index(
@@ -316,6 +320,20 @@ impl pb::forward_server::Forward for PeerService {
             Err(ReadIndexError::Unconfirmed(problem)) => Result::Unconfirmed(problem),
         };
         Ok(Response::new(pb::ReadIndexResponse { result: Some(result) }))
+    }
+}
+
+async fn propose_locally(consensus: Consensus, request: pb::ProposeRequest) -> pb::ProposeResponse {
+    let pb::ProposeRequest {
+        commands,
+        timeout_ms,
+        traced,
+    } = request;
+    let commands = proposed_command::received(commands, &traced);
+    let time_left = Duration::from_millis(timeout_ms.into());
+    let proposed = consensus.propose_all_locally(commands, time_left).await;
+    pb::ProposeResponse {
+        proposed: proposed.into_iter().map(proposed_to_wire).collect(),
     }
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use quorate_consensus::{ProposedCommand, Retention};
+use quorate_consensus::{ProposeError, ProposedCommand, Retention};
 use quorate_model::{LogIndex, MemberId};
 use tokio::time::{Instant, interval};
 
@@ -74,4 +74,33 @@ async fn other_tasks_run_while_a_long_round_is_applied() {
         seen_first < node.view().applied().get(),
         "the round was applied in one turn"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn forwarded_write_takes_one_message_to_the_leader() {
+    let cluster = Cluster::of(3, Retention::default()).await;
+    let leader = cluster.leader().await;
+    let follower = leader % 3 + 1;
+    cluster.converge().await;
+    cluster.write(follower, 0).await;
+    let before = cluster.network.chunks_sent(follower, leader);
+    for nonce in 1..=20 {
+        cluster.write(follower, nonce).await;
+    }
+    let messages = cluster.network.chunks_sent(follower, leader) - before;
+    assert!(messages < 30, "{messages} messages for 20 writes");
+}
+
+#[tokio::test(start_paused = true)]
+async fn write_after_the_stream_to_the_leader_has_ended_can_be_retried() {
+    let cluster = Cluster::of(3, Retention::default()).await;
+    let leader = cluster.leader().await;
+    let follower = leader % 3 + 1;
+    cluster.converge().await;
+    cluster.write(follower, 1).await;
+    cluster.network.isolate(leader);
+    let (node, old) = (cluster.node(follower), MemberId::try_from(leader).unwrap());
+    node.wait_leader_matches(|current| current != Some(old)).await;
+    let result = node.propose(old, allocate(2), DEADLINE).await;
+    assert!(matches!(result, Err(ProposeError::NotLeader(None))), "{result:?}");
 }
