@@ -86,7 +86,7 @@ pub(super) async fn boot(
     let had_data = disk.log.last().is_some();
     let run_id = peer_server.run_id();
     let consensus = start_raft(&config, (identity, run_id), &disk, &connector, &clock, &runtimes).await?;
-    start_log_retention(consensus.clone(), &tasks.main);
+    start_log_retention(consensus.clone(), &tasks.peers);
     // Reported before the member serves: a read-only cluster must stay read-only.
     consensus.report_disk(super::disk::space::shortage(&disk.handle, reserve).await);
     let instances = InstanceClient::new(probing.clone(), Arc::clone(&clock));
@@ -150,6 +150,7 @@ fn probe_config(config: &Config, dial: Arc<dyn Dial>) -> Result<ProbeConfig, Nod
     })
 }
 
+/// Each applied entry wakes this task, so it belongs on the thread of raft.
 fn start_log_retention(consensus: Consensus, tasks: &Tasks) {
     let retention = async move { consensus.enforce_log_retention().await };
     tasks.spawn("log-keeper", TaskPolicy::Essential, retention);
