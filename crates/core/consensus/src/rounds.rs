@@ -18,7 +18,8 @@ use openraft::{AsyncRuntime as _, errors::ClientWriteError, raft::AppendEntriesR
 use quorate_storage::Log;
 use tokio::{
     sync::{Notify, mpsc, oneshot},
-    time::timeout,
+    task::JoinHandle,
+    time::{Instant, timeout_at},
 };
 
 use crate::{
@@ -59,6 +60,12 @@ struct Proposal {
     outcomes: oneshot::Sender<Outcomes>,
 }
 
+#[derive(Debug)]
+struct StartedRound {
+    at: Instant,
+    finished: JoinHandle<()>,
+}
+
 // === impl Rounds ===
 
 impl Rounds {
@@ -82,7 +89,17 @@ impl Rounds {
 
 async fn run(raft: QuorateRaft, mut waiting: mpsc::Receiver<Proposal>, next: Arc<NextRound>) {
     let mut round = Vec::new();
+    let mut previous: Option<StartedRound> = None;
     while waiting.recv_many(&mut round, PROPOSALS_MAX).await > 0 {
+        // Only now, so that a single writer needs no timer: starting a short one costs two system calls.
+        if let Some(previous) = previous.take() {
+            previous.wait().await;
+        }
+        while round.len() < PROPOSALS_MAX
+            && let Ok(proposal) = waiting.try_recv()
+        {
+            round.push(proposal);
+        }
         let (mut commands, mut proposers) = (Vec::new(), Vec::new());
         for proposal in round.drain(..) {
             proposers.push((proposal.commands.len(), proposal.outcomes));
@@ -105,7 +122,10 @@ async fn run(raft: QuorateRaft, mut waiting: mpsc::Receiver<Proposal>, next: Arc
                 let _ignored = proposer.send(outcomes);
             }
         });
-        let _in_time = timeout(WAIT_MAX, finished).await;
+        previous = Some(StartedRound {
+            at: Instant::now(),
+            finished,
+        });
     }
 }
 
@@ -117,6 +137,15 @@ fn write_error(error: ClientWriteError<TypeConfig>) -> ProposeError {
         }
         ClientWriteError::ChangeMembershipError(error) => ProposeError::Refused(error.to_string()),
         ClientWriteError::PreconditionFailed(error) => ProposeError::Refused(error.to_string()),
+    }
+}
+
+// === impl StartedRound ===
+
+impl StartedRound {
+    /// Waits until the next round may start.
+    async fn wait(self) {
+        let _in_time = timeout_at(self.at + WAIT_MAX, self.finished).await;
     }
 }
 
