@@ -8,7 +8,7 @@ use std::{
     pin::pin,
     sync::{
         Arc,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -19,7 +19,7 @@ use quorate_storage::Log;
 use tokio::{
     sync::{Notify, mpsc, oneshot},
     task::JoinHandle,
-    time::{Instant, timeout_at},
+    time::{Instant, sleep_until, timeout_at},
 };
 
 use crate::{
@@ -29,9 +29,16 @@ use crate::{
     type_config::{Applied, EncodedCommand, TypeConfig, member_id},
 };
 
-/// How long a round waits for the previous one. With a slow disk or network, rounds overlap and cost at most this much
-/// latency. Members that are busy complete a round sooner.
+/// How long a round waits for the previous one. With a slow disk or network, rounds overlap after this time.
+/// Members that are busy complete a round sooner.
 const WAIT_MAX: Duration = Duration::from_millis(10);
+
+/// A round with this many commands is followed by a pause of half its duration. Its writers are likely to send more, and
+/// would just miss a round that starts at once.
+const LARGE_ROUND: usize = 16;
+
+/// The resolution of timers. A shorter pause would take longer than its round.
+const PAUSE_MIN: Duration = Duration::from_millis(1);
 
 /// Proposals that wait for a round; further proposers wait to add theirs. Each member sends a few at a time.
 const PROPOSALS_MAX: usize = 1_024;
@@ -51,6 +58,8 @@ pub(crate) struct NextRound {
     log: Log,
     /// Proposals that wait for the round.
     proposals: AtomicUsize,
+    /// Whether a pause may precede the round. The commit index does not wait for that.
+    follows_pause: AtomicBool,
     started: Notify,
 }
 
@@ -63,7 +72,8 @@ struct Proposal {
 #[derive(Debug)]
 struct StartedRound {
     at: Instant,
-    finished: JoinHandle<()>,
+    is_large: bool,
+    finished: JoinHandle<Instant>,
 }
 
 // === impl Rounds ===
@@ -105,7 +115,9 @@ async fn run(raft: QuorateRaft, mut waiting: mpsc::Receiver<Proposal>, next: Arc
             proposers.push((proposal.commands.len(), proposal.outcomes));
             commands.extend(proposal.commands);
         }
+        let is_large = commands.len() >= LARGE_ROUND;
         let responses = raft.client_write_many(commands).await;
+        next.follows_pause.store(is_large, Ordering::Relaxed);
         next.proposals.fetch_sub(proposers.len(), Ordering::Relaxed);
         next.started.notify_waiters();
         let Ok(responses) = responses else { continue };
@@ -116,14 +128,16 @@ async fn run(raft: QuorateRaft, mut waiting: mpsc::Receiver<Proposal>, next: Arc
         let finished = NodeRuntime::spawn(async move {
             for (count, proposer) in proposers {
                 let Ok(outcomes) = outcomes.by_ref().take(count).try_collect().await else {
-                    return;
+                    break;
                 };
                 // The proposer may have stopped waiting.
                 let _ignored = proposer.send(outcomes);
             }
+            Instant::now()
         });
         previous = Some(StartedRound {
             at: Instant::now(),
+            is_large,
             finished,
         });
     }
@@ -145,7 +159,13 @@ fn write_error(error: ClientWriteError<TypeConfig>) -> ProposeError {
 impl StartedRound {
     /// Waits until the next round may start.
     async fn wait(self) {
-        let _in_time = timeout_at(self.at + WAIT_MAX, self.finished).await;
+        let latest = self.at + WAIT_MAX;
+        let finished = timeout_at(latest, self.finished).await.ok().and_then(Result::ok);
+        let end = finished.unwrap_or(latest).min(latest);
+        let pause = end.saturating_duration_since(self.at) / 2;
+        if self.is_large && pause >= PAUSE_MIN && Instant::now() < end + pause {
+            sleep_until(end + pause).await;
+        }
     }
 }
 
@@ -156,8 +176,13 @@ impl NextRound {
         Arc::new(Self {
             log,
             proposals: AtomicUsize::new(0),
+            follows_pause: AtomicBool::new(false),
             started: Notify::new(),
         })
+    }
+
+    fn is_imminent(&self) -> bool {
+        self.proposals.load(Ordering::Relaxed) > 0 && !self.follows_pause.load(Ordering::Relaxed)
     }
 
     /// Returns the requests of a replication stream, without the requests that would only announce a commit index which
@@ -173,7 +198,7 @@ impl NextRound {
             let request = loop {
                 let mut started = pin!(this.started.notified());
                 let polled = poll_fn(|cx| {
-                    if this.proposals.load(Ordering::Relaxed) > 0 && sent.is_some() && sent == this.log.last() {
+                    if this.is_imminent() && sent.is_some() && sent == this.log.last() {
                         return started.as_mut().poll(cx).map(|()| None);
                     }
                     requests.poll_next_unpin(cx).map(Some)
@@ -185,5 +210,29 @@ impl NextRound {
             let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
             Some((request, (this, requests, last.map(|log_id| log_id.index))))
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_large_round_is_followed_by_a_limited_pause() {
+        for (is_large, round_ms, wait_ms) in [
+            (false, 6, 6),
+            (true, 6, 9),
+            (true, 1, 1),
+            (false, 90, 10),
+            (true, 90, 15),
+        ] {
+            let at = Instant::now();
+            let finished = NodeRuntime::spawn(async move {
+                sleep_until(at + Duration::from_millis(round_ms)).await;
+                Instant::now()
+            });
+            StartedRound { at, is_large, finished }.wait().await;
+            assert_eq!(at.elapsed(), Duration::from_millis(wait_ms), "large: {is_large}");
+        }
     }
 }
