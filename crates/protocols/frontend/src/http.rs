@@ -71,7 +71,7 @@ pub fn router(gateway: Gateway, services: Services, serving: Receiver<bool>, ins
     });
     let grpc = {
         let shared = Arc::clone(&shared);
-        move |request| shared.services.clone().respond(shared.gateway.clone(), request)
+        move |request: Request| async move { shared.services.respond(&shared.gateway, request).await }
     };
     let router = grpc::methods().fold(Router::new(), |router, method| {
         router.route(method.path, any(grpc.clone()))

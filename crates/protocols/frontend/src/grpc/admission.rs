@@ -4,8 +4,9 @@
 
 mod request_body;
 mod response_body;
+mod short_request;
 
-use std::time::Duration;
+use std::{pin::pin, time::Duration};
 
 use axum::{
     Router,
@@ -28,24 +29,29 @@ use super::{
 use response_body::{ResponseBody, ResponseKind};
 
 pub(crate) use response_body::MAX_RESPONSE_BYTES;
-pub(super) use response_body::{SharedFields, len_max};
-
-/// Processor time for sending a response, in nanoseconds for each byte.
-const NANOS_PER_RESPONSE_BYTE: u64 = 1;
+pub(super) use response_body::{len_max, unary_response};
 
 /// The gRPC services of a member. They serve only admitted calls.
 #[derive(Debug, Clone)]
 pub struct Services {
     pub(super) router: Router,
-    /// The most frequent call avoids the allocations of the router.
+    /// The most frequent call avoids the allocations of the router and of tonic.
     pub(super) resolve: ResolveService,
+}
+
+/// The origin of a request body.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Source {
+    Network,
+    /// The limits of bodies have been applied already.
+    HttpApi,
 }
 
 // === impl Services ===
 
 impl Services {
     /// Responds to a request from the network.
-    pub(crate) async fn respond(self, gateway: Gateway, request: Request) -> Response {
+    pub(crate) async fn respond(&self, gateway: &Gateway, request: Request) -> Response {
         if request.version() < Version::HTTP_2 {
             return (StatusCode::HTTP_VERSION_NOT_SUPPORTED, "gRPC requires HTTP/2\n").into_response();
         }
@@ -60,22 +66,42 @@ impl Services {
             Ok(call) => call,
             Err(error) => return Status::from(error).into_http(),
         };
-        let responded = call.run(async {
+        // Pinned here, because `run` would hold and move several copies.
+        let handler = pin!(async {
             let method = method.ok_or_else(|| error::unknown_method(head.uri.path()))?;
-            let body = request_body::limited(body, call.clone(), method.is_stream);
-            self.execute(&call, method, head, body).await
+            self.dispatch(&call, method, head, body, Source::Network).await
         });
-        responded.await.unwrap_or_else(Status::into_http)
+        call.run(handler).await.unwrap_or_else(Status::into_http)
     }
 
     /// Executes a method for an admitted call. The body of the response is subject to the limits of the caller.
     pub(crate) async fn execute(
-        mut self,
+        &self,
+        call: &Call,
+        method: &Method,
+        head: Parts,
+        body: Body,
+    ) -> Result<Response, Status> {
+        self.dispatch(call, method, head, body, Source::HttpApi).await
+    }
+
+    async fn dispatch(
+        &self,
         call: &Call,
         method: &Method,
         mut head: Parts,
-        body: Body,
+        mut body: Body,
+        source: Source,
     ) -> Result<Response, Status> {
+        if method.path == RESOLVE_PATH {
+            body = match short_request::read(&head.headers, body).await {
+                Ok(message) => return self.resolve.respond(call, message, len_max(&head.headers)).await,
+                Err(body) => body,
+            };
+        }
+        if source == Source::Network {
+            body = request_body::limited(body, call.clone(), method.is_stream);
+        }
         let kind = match (method.is_stream, method.operation.class) {
             (false, _) => ResponseKind::Unary(len_max(&head.headers)),
             (true, Class::Unary | Class::Stream | Class::Renewal) => ResponseKind::Stream { _share: None },
@@ -84,16 +110,11 @@ impl Services {
                 _share: Some(call.blocking_share(method.stream_places())?),
             },
         };
-        let response = if method.path == RESOLVE_PATH {
-            let resolving = self.resolve.respond(call.clone(), Request::from_parts(head, body));
-            resolving.await.map(Body::new)
-        } else {
-            head.extensions.insert(call.clone());
-            // A router is always ready.
-            let Ok(response) = self.router.call(Request::from_parts(head, body)).await;
-            response
-        };
-        let (mut head, body) = response.into_parts();
+        head.extensions.insert(call.clone());
+        // A router is always ready.
+        let responding = self.router.clone().call(Request::from_parts(head, body));
+        let Ok(response) = responding.await;
+        let (head, body) = response.into_parts();
         if let Some(status) = Status::from_header_map(&head.headers).filter(|status| status.code() != Code::Ok) {
             let has_reason = head.headers.contains_key(REASON_KEY);
             return Err(if has_reason {
@@ -102,11 +123,7 @@ impl Services {
                 error::library_error(&status, method.path)
             });
         }
-        let shared: Option<SharedFields> = head.extensions.remove();
-        if let Some(SharedFields(bytes)) = &shared {
-            call.charge(Duration::from_nanos(bytes.len() as u64 * NANOS_PER_RESPONSE_BYTE));
-        }
-        let body = ResponseBody::new(body, shared, kind, call.caller(), call.unread_responses().clone());
+        let body = ResponseBody::new(body, None, kind, call.caller(), call.unread_responses().clone());
         Ok(Response::from_parts(head, Body::new(body)))
     }
 }

@@ -20,7 +20,7 @@ use tonic::{Request, Response, Status};
 
 use super::{
     Limits,
-    admission::{accept, accept_call},
+    admission::{self, accept, accept_call},
     error::status,
     propagation::PropagationWait,
     response,
@@ -296,8 +296,9 @@ impl registry_server::Registry for RegistryService {
     }
 
     async fn resolve(&self, request: Request<pb::ResolveRequest>) -> Result<Response<pb::ResolveResponse>, Status> {
+        let len_max = admission::len_max(request.metadata().as_ref());
         let (registry, message, time_left) = accept(request);
-        let resolving = self.resolve_page(&registry, message.try_into()?, usize::MAX, time_left);
+        let resolving = self.resolve_page(&registry, message.try_into()?, len_max, time_left);
         resolving.await.map(Response::new)
     }
 

@@ -1,18 +1,25 @@
 //! Response bodies. Long ones are subject to limits.
 
 use std::{
+    convert::Infallible,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
+    time::Duration,
 };
 
+use axum::response::Response;
 use bytes::{BufMut as _, Bytes, BytesMut};
-use http::{HeaderMap, header::USER_AGENT};
+use http::{
+    HeaderMap, HeaderValue,
+    header::{CONTENT_TYPE, USER_AGENT},
+};
+use http_body_util::StreamBody;
 use hyper::body::{Body as HttpBody, Frame};
-use quorate_gateway::{PIECE_LEN_MIN, Unread, UnreadResponses};
+use quorate_gateway::{Call, PIECE_LEN_MIN, Unread, UnreadResponses};
 use quorate_proto::status::Reason;
 use quorate_registry::{CallerKey, Share};
-use tonic::{Status, codegen::StdError};
+use tonic::{Status, codegen::StdError, metadata::GRPC_CONTENT_TYPE};
 
 /// The request header with the maximum length of the response in bytes.
 pub(crate) const MAX_RESPONSE_BYTES: &str = "quorate-max-response-bytes";
@@ -26,10 +33,13 @@ const SDK_AGENT: &str = "tonic/";
 /// The prefix of a message: a byte for compression, and four for the length.
 const PREFIX_LEN: usize = 5;
 
+/// Processor time for sending a response, in nanoseconds for each byte.
+const NANOS_PER_RESPONSE_BYTE: u64 = 1;
+
 /// Encoded fields that are appended to the message of a response. They are encoded once, and not copied for each
-/// response. A handler attaches them as an extension of its response.
+/// response.
 #[derive(Debug, Clone)]
-pub(in crate::grpc) struct SharedFields(pub(in crate::grpc) Bytes);
+pub(super) struct SharedFields(Bytes);
 
 /// The limits that apply to a response.
 #[derive(Debug)]
@@ -65,6 +75,37 @@ pub(in crate::grpc) fn len_max(headers: &HeaderMap) -> usize {
         return usize::MAX;
     }
     DEFAULT_LEN_MAX
+}
+
+/// A successful response. Its message consists of `own` and of the encoded fields in `shared`, which protobuf merges.
+pub(in crate::grpc) fn unary_response(
+    call: &Call,
+    own: &impl prost::Message,
+    shared: Bytes,
+    len_max: usize,
+) -> Response {
+    // Short fields are copied, because separate frames would cost more.
+    let (copied, shared) = if shared.len() <= PIECE_LEN_MIN {
+        (shared, None)
+    } else {
+        call.charge(Duration::from_nanos(shared.len() as u64 * NANOS_PER_RESPONSE_BYTE));
+        (Bytes::new(), Some(SharedFields(shared)))
+    };
+    let len = own.encoded_len() + copied.len();
+    let mut message = Vec::<u8>::with_capacity(PREFIX_LEN + len);
+    message.put_u8(0);
+    message.put_u32(u32::try_from(len).expect("no response is longer than 4 GiB"));
+    own.encode_raw(&mut message);
+    message.extend_from_slice(&copied);
+    let mut success = HeaderMap::with_capacity(1);
+    success.insert(Status::GRPC_STATUS, HeaderValue::from_static("0"));
+    let frames = [Frame::data(Bytes::from(message)), Frame::trailers(success)];
+    let frames = StreamBody::new(futures::stream::iter(frames.map(Ok::<_, Infallible>)));
+    let (kind, unread) = (ResponseKind::Unary(len_max), Arc::clone(call.unread_responses()));
+    let body = ResponseBody::new(frames, shared, kind, call.caller(), unread);
+    let mut response = Response::new(axum::body::Body::new(body));
+    response.headers_mut().insert(CONTENT_TYPE, GRPC_CONTENT_TYPE);
+    response
 }
 
 // === impl ResponseBody ===

@@ -5,33 +5,24 @@
 
 use std::sync::Arc;
 
-use bytes::{BufMut as _, Bytes};
+use axum::response::Response;
+use bytes::Bytes;
 use futures::future::BoxFuture;
-use http::{Request, Response};
 use prost::Message as _;
 use quorate_gateway::{Call, ResponseCache};
 use quorate_model::{Filter, ServiceKey};
 use quorate_proto::{
-    codec::{self, MessageDecoder},
     registry as pb,
     request::{Resolve, ResolvePage},
 };
 use quorate_registry::{AvailableInstances, ServiceState, ServiceVersion, WithHeader};
-use tonic::{
-    Status,
-    body::Body,
-    codec::{BufferSettings, Codec, EncodeBuf, Encoder},
-    server::{Grpc, UnaryService},
-};
+use tonic::Status;
 
 use super::{RegistryService, response, status};
-use crate::grpc::admission::{SharedFields, len_max};
+use crate::grpc::admission::unary_response;
 
 /// The path of the method.
 pub(in crate::grpc) const RESOLVE_PATH: &str = "/quorate.registry.v1.Registry/Resolve";
-
-/// Shared bytes up to this length are copied into the response, because separate frames would cost more.
-const COPIED_LEN_MAX: usize = 16 << 10;
 
 /// Bytes of cached responses: about ten thousand services with ten instances each, or two of the longest.
 const CACHE_LEN_MAX: usize = 33 << 20;
@@ -48,14 +39,6 @@ struct Resolver {
     cache: ResponseCache<ServiceKey, ServiceVersion, Bytes>,
 }
 
-/// One call.
-struct ResolveCall {
-    call: Call,
-    resolver: Arc<Resolver>,
-    /// The longest response that the client accepts, in bytes.
-    len_max: usize,
-}
-
 /// A response in two parts: fields for one request, and fields that all responses for a service share.
 #[derive(Debug, Default)]
 struct SplitResponse {
@@ -63,10 +46,6 @@ struct SplitResponse {
     /// More fields of the same message, encoded.
     shared: Bytes,
 }
-
-/// Encodes split responses and decodes requests.
-#[derive(Debug, Clone, Copy, Default)]
-struct ResolveCodec;
 
 // === impl ResolveService ===
 
@@ -81,47 +60,17 @@ impl ResolveService {
         }
     }
 
-    pub(in crate::grpc) fn respond(
-        self,
-        call: Call,
-        request: Request<axum::body::Body>,
-    ) -> BoxFuture<'static, Response<Body>> {
-        let resolver = self.resolver;
+    /// `len_max` is the longest response that the client accepts, in bytes.
+    pub(in crate::grpc) fn respond<'a>(
+        &'a self,
+        call: &'a Call,
+        message: pb::ResolveRequest,
+        len_max: usize,
+    ) -> BoxFuture<'a, Result<Response, Status>> {
         Box::pin(async move {
-            let request_len_max = resolver.service.limits.request_len_max;
-            let mut grpc = Grpc::new(ResolveCodec).apply_max_message_size_config(Some(request_len_max), None);
-            let len_max = len_max(request.headers());
-            grpc.unary(
-                ResolveCall {
-                    call,
-                    resolver,
-                    len_max,
-                },
-                request,
-            )
-            .await
-        })
-    }
-}
-
-// === impl ResolveCall ===
-
-impl UnaryService<pb::ResolveRequest> for ResolveCall {
-    type Response = SplitResponse;
-    type Future = BoxFuture<'static, Result<tonic::Response<SplitResponse>, Status>>;
-
-    fn call(&mut self, request: tonic::Request<pb::ResolveRequest>) -> Self::Future {
-        let (resolver, len_max) = (Arc::clone(&self.resolver), self.len_max);
-        let (call, message) = (self.call.clone(), request.into_inner());
-        Box::pin(async move {
-            let resolving = resolver.resolve(&call, message.try_into()?, len_max);
-            let SplitResponse { own, shared } = resolving.await?;
-            if shared.len() <= COPIED_LEN_MAX {
-                return Ok(tonic::Response::new(SplitResponse { own, shared }));
-            }
-            let mut response = tonic::Response::new(own.into());
-            response.extensions_mut().insert(SharedFields(shared));
-            Ok(response)
+            let request = Resolve::try_from(message)?;
+            let SplitResponse { own, shared } = self.resolver.resolve(call, request, len_max).await?;
+            Ok(unary_response(call, &own, shared, len_max))
         })
     }
 }
@@ -132,7 +81,7 @@ impl Resolver {
     async fn resolve(&self, call: &Call, request: Resolve, len_max: usize) -> Result<SplitResponse, Status> {
         let (registry, time_left) = (call.registry(), call.time_left());
         if request.filter != Filter::default() || request.page != ResolvePage::default() {
-            let page = self.service.resolve_page(registry, request, len_max, time_left);
+            let page = Box::pin(self.service.resolve_page(registry, request, len_max, time_left));
             return Ok(page.await?.into());
         }
         let (service, consistency) = (&request.service, request.consistency);
@@ -144,7 +93,7 @@ impl Resolver {
         };
         let shared = self.shared_fields(call, service, &state)?;
         if shared.len() + response::HEADROOM_LEN > len_max {
-            let page = self.service.resolve_page(registry, request, len_max, time_left);
+            let page = Box::pin(self.service.resolve_page(registry, request, len_max, time_left));
             return Ok(page.await?.into());
         }
         let own = pb::ResolveResponse {
@@ -178,39 +127,5 @@ impl From<pb::ResolveResponse> for SplitResponse {
     fn from(own: pb::ResolveResponse) -> Self {
         let shared = Bytes::new();
         Self { own, shared }
-    }
-}
-
-// === impl ResolveCodec ===
-
-impl Codec for ResolveCodec {
-    type Encode = SplitResponse;
-    type Decode = pb::ResolveRequest;
-    type Encoder = Self;
-    type Decoder = MessageDecoder<pb::ResolveRequest>;
-
-    fn encoder(&mut self) -> Self {
-        *self
-    }
-
-    fn decoder(&mut self) -> Self::Decoder {
-        MessageDecoder::default()
-    }
-}
-
-impl Encoder for ResolveCodec {
-    type Item = SplitResponse;
-    type Error = Status;
-
-    fn encode(&mut self, SplitResponse { own, shared }: SplitResponse, into: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        into.reserve(own.encoded_len() + shared.len());
-        own.encode_raw(into);
-        // The fields of one message may be encoded in several parts, which protobuf merges.
-        into.put(shared);
-        Ok(())
-    }
-
-    fn buffer_settings(&self) -> BufferSettings {
-        codec::buffer_settings()
     }
 }
