@@ -7,6 +7,7 @@ mod api;
 mod catalog;
 mod conditions;
 mod discovery;
+mod dispatcher;
 mod endpoint;
 mod error;
 mod health;
@@ -41,6 +42,7 @@ use json::RecentJson;
 use simple::Calls;
 use watch::RecentEvents;
 
+pub use dispatcher::{Dispatcher, ResponseFuture};
 pub(crate) use endpoint::{Endpoint, HttpRequest, exempt};
 pub(crate) use error::Failure;
 pub use starting::Startup;

@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, path::Path, sync::Arc};
 use quorate_dns::{Dns, Hosts};
 use quorate_frontend::{
     grpc,
-    http::{self, Startup},
+    http::{self, Dispatcher, Startup},
 };
 use quorate_gateway::Gateway;
 use quorate_model::Address;
@@ -129,7 +129,7 @@ impl<'a> Protocols<'a> {
         let (status, serving) = ServingStatus::start(self.registry.readiness(), &self.tasks.main);
         let services = grpc::services(self.registry, serving.clone(), &self.tasks.clients.stopping());
         self.registry.counters().include(TraceExport::counters());
-        let router = http::router(self.gateway.clone(), services, serving, instances);
+        let router = http::router(self.gateway.clone(), services.clone(), serving, instances);
         let xds = quorate_xds::router(quorate_xds::Parts {
             gateway: self.gateway.clone(),
             hosts: Box::new(XdsHosts {
@@ -141,7 +141,8 @@ impl<'a> Protocols<'a> {
             random: StdRng::from_rng(random),
             stopping: self.tasks.clients.stopping(),
         });
-        self.ports.native.finish(router.merge(xds));
+        let dispatcher = Dispatcher::new(router.merge(xds)).with_grpc(self.gateway.clone(), services);
+        self.ports.native.finish(dispatcher);
         status
     }
 

@@ -11,9 +11,8 @@ use axum::{
 use http::StatusCode;
 use quorate_proto::status::Reason;
 use tokio::{sync::watch, time::timeout};
-use tower::ServiceExt as _;
 
-use super::Failure;
+use super::{Dispatcher, Failure};
 use crate::grpc::is_grpc;
 
 /// How long a request waits for the end of the start: enough for a usual start. Then its client can try another member.
@@ -27,7 +26,7 @@ pub struct Startup(watch::Sender<Phase>);
 enum Phase {
     /// The reason why the node does not serve yet.
     Starting(String),
-    Serving(Router),
+    Serving(Dispatcher),
 }
 
 // === impl Startup ===
@@ -45,18 +44,17 @@ impl Startup {
     }
 
     /// Ends the start: `router` serves all requests from now on, also those on open connections.
-    pub fn finish(&self, router: Router) {
-        // Prepares the routes once, instead of for each request.
-        self.0.send_replace(Phase::Serving(router.with_state(())));
+    pub fn finish(&self, router: Dispatcher) {
+        self.0.send_replace(Phase::Serving(router));
     }
 
     /// Returns the routes for a new connection.
-    pub fn router(&self) -> Router {
+    pub fn router(&self) -> Dispatcher {
         let phase = self.0.subscribe();
         if let Phase::Serving(router) = &*phase.borrow() {
             return router.clone();
         }
-        Router::new().fallback(move |request| respond(phase, request))
+        Dispatcher::new(Router::new().fallback(move |request| respond(phase, request)))
     }
 }
 
@@ -67,7 +65,7 @@ async fn respond(mut phase: watch::Receiver<Phase>, request: Request) -> Respons
     }
     let phase = phase.borrow().clone();
     match (phase, request.uri().path()) {
-        (Phase::Serving(router), _) => router.oneshot(request).await.into_response(),
+        (Phase::Serving(router), _) => router.respond(request).await.into_response(),
         (Phase::Starting(_), "/livez") => "live\n".into_response(),
         (Phase::Starting(_), "/readyz") => (StatusCode::SERVICE_UNAVAILABLE, "not ready\n").into_response(),
         (Phase::Starting(reason), _) if is_grpc(&request) => Reason::NotReady.status(reason).into_http(),
