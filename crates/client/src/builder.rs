@@ -162,7 +162,7 @@ impl Builder {
         self
     }
 
-    /// Whether to discover the other members through the cluster, and to send writes directly to the leader. The
+    /// Whether to discover the other members through the cluster, and to send frequent writes to the leader. The
     /// default is `true`.
     ///
     /// With `false`, the client only uses the configured endpoints.

@@ -13,7 +13,7 @@
 //! # Connect
 //!
 //! A [`Client`] needs the client addresses of one or more members, and discovers the others through the cluster. It
-//! follows membership changes, sends writes directly to the leader, and tries another member if one does not respond.
+//! follows membership changes, sends frequent writes to the leader, and tries another member if one does not respond.
 //! It is cheap to clone; clones share connections and discovered members.
 //!
 //! ```no_run

@@ -28,6 +28,7 @@ use crate::{
 };
 
 mod activity;
+mod affinity;
 mod election;
 mod failure;
 mod freshness;
@@ -42,6 +43,7 @@ mod stream;
 #[cfg(test)]
 mod tests;
 
+use affinity::Affinity;
 use election::Election;
 use failure::Failure;
 pub(crate) use failure::{error_chain, is_catalog_rejection};
@@ -111,6 +113,7 @@ pub(crate) struct RpcClientParts {
 #[derive(Debug)]
 pub(crate) struct RpcClient {
     members: Arc<MemberPool>,
+    affinity: Mutex<Affinity>,
     probes: Mutex<LeaderProbes>,
     comparisons: Mutex<Comparisons>,
     deadline: Duration,
@@ -152,6 +155,7 @@ impl RpcClient {
         let members = MemberPool::new(parts.endpoints, parts.cluster_id, parts.discovers, factory);
         Self {
             members: Arc::new(members),
+            affinity: Mutex::default(),
             probes: Mutex::default(),
             comparisons: Mutex::default(),
             deadline: parts.deadline,
@@ -259,6 +263,9 @@ impl RpcClient {
     {
         let len = request.encoded_len();
         check_len(len)?;
+        if kind.is_write() {
+            self.affinity().count_write();
+        }
         let send = |channel, head: Request<()>| -> BoxFuture<'_, _> {
             let response = send(channel, head.map(|()| request.clone()));
             Box::pin(async { Ok(response.await?.map(erase::<M, T>)) })
@@ -282,7 +289,7 @@ impl RpcClient {
         send: &AnySend<'_>,
     ) -> Result<CallOutcome<AnyValue>, Error> {
         let mut retry = RetryState::new(kind, deadline);
-        let mut prefers_leader = kind.is_write();
+        let mut prefers_leader = self.prefers_leader(kind);
         'rounds: loop {
             let mut last = None;
             let election = self.members.election();
@@ -414,7 +421,7 @@ impl RpcClient {
 
     /// Records the cluster information in the header of a response.
     fn record_response(&self, member: &MemberChannel, kind: RequestKind, header: &Header) {
-        self.members.record_response(member, kind.is_write(), header);
+        self.members.record_response(member, self.prefers_leader(kind), header);
         self.revisions.observe(SeenRevision {
             epoch: header.epoch,
             revision: header.revision,

@@ -28,14 +28,21 @@ const DELAY_MAX_MS: u64 = 500;
 /// has restored access.
 const DENIED_BACKOFF: Backoff = Backoff::new(Duration::from_millis(DELAY_MAX_MS), Duration::from_secs(5));
 
+/// The times for which renewals stay with a member before they join the watches of the client. They grow with each
+/// failed move, because a member may serve watches and fail to renew.
+const STAY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(30), Duration::from_secs(600));
+
 /// Renews leases until all handles are dropped.
 pub(super) struct Task {
     rpc: Arc<RpcClient>,
     commands: mpsc::UnboundedReceiver<LeaseCommand>,
     schedule: RenewalSchedule,
     stream: Option<RenewalStream>,
-    /// The member of the last stream that ended because it was idle. The next stream goes to it.
+    /// The member for the next stream, if the last one has ended without a failure.
     idle_member: Option<Arc<MemberChannel>>,
+    /// When the stream may move to the member of the watches. Set when it is first found apart from them.
+    stays_until: Option<Instant>,
+    stay_backoff: Backoff,
     /// Frames without a response, by number.
     pending: BTreeMap<u64, PendingFrame>,
     last_frame: u64,
@@ -69,6 +76,8 @@ impl Task {
             schedule: RenewalSchedule::default(),
             stream: None,
             idle_member: None,
+            stays_until: None,
+            stay_backoff: STAY_BACKOFF,
             pending: BTreeMap::new(),
             last_frame: 0,
             tried: Vec::new(),
@@ -213,6 +222,24 @@ impl Task {
         self.denied_backoff.reset();
         self.denial.set(None);
         self.reporting.abort_all();
+        self.rpc.stream_succeeded(&member);
+        self.join_watches(&member);
+    }
+
+    /// Moves to the member of the watches between two renewals, so that the client needs one connection.
+    fn join_watches(&mut self, member: &MemberChannel) {
+        let Some(other) = self.rpc.join_other_streams(member) else {
+            self.stays_until = None;
+            self.stay_backoff.reset();
+            return;
+        };
+        let now = Instant::now();
+        let until = *self
+            .stays_until
+            .get_or_insert_with(|| now + self.rpc.retry_delay(&mut self.stay_backoff));
+        if until <= now && self.pending.is_empty() {
+            (self.stream, self.idle_member, self.stays_until) = (None, Some(other), None);
+        }
     }
 
     /// Handles a member that responds, but does not renew leases at the moment.

@@ -105,7 +105,9 @@ impl RpcClient {
 
     /// Records the staleness in a progress marker. All streams of an outdated member end if another one is current.
     pub(crate) fn record_progress(&self, member: &Arc<MemberChannel>, staleness_ms: Option<u64>) {
-        if !is_current(staleness_ms) {
+        if is_current(staleness_ms) {
+            self.stream_succeeded(member);
+        } else {
             self.comparison(member, None);
         }
     }

@@ -87,6 +87,15 @@ impl RpcClient {
         }
     }
 
+    /// Returns the additional channels to a load balancer.
+    pub(super) fn spare_channels(&self) -> Vec<Arc<MemberChannel>> {
+        self.probes
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .spares
+            .clone()
+    }
+
     /// Starts a probe of the next member other than `stalled`, unless one has started within `interval`.
     fn probe_if_due(&self, stalled: &MemberChannel, cluster: ClusterId, interval: Duration) {
         let probes = &mut *self.probes.lock().unwrap_or_else(PoisonError::into_inner);

@@ -72,7 +72,9 @@ pub(crate) struct MemberChannel {
     stalled_at: Mutex<Option<Instant>>,
     /// When the member last responded to a request with [`PADDING`].
     padded_at: Mutex<Option<Instant>>,
-    /// Tells the streams to leave the member.
+    /// When the last request began.
+    used_at: Mutex<Option<Instant>>,
+    /// Tells the streams to leave the member. Each open stream has one receiver.
     replaced: watch::Sender<()>,
 }
 
@@ -105,6 +107,7 @@ impl MemberChannel {
             member_id: Mutex::default(),
             stalled_at: Mutex::default(),
             padded_at: Mutex::default(),
+            used_at: Mutex::default(),
             replaced: watch::Sender::default(),
         }
     }
@@ -183,6 +186,19 @@ impl MemberChannel {
     /// Lets the next request open a new connection. Requests in flight keep the current one.
     pub(super) fn disconnect(&self) {
         *lock(&self.connection) = Arc::default();
+    }
+
+    /// Returns the number of open streams of renewals and watches.
+    pub(super) fn streams(&self) -> usize {
+        self.replaced.receiver_count()
+    }
+
+    /// Disconnects if there is no stream, and no request has begun for `idle_max`.
+    pub(super) fn disconnect_if_idle(&self, idle_max: Duration) {
+        let mut used_at = lock(&self.used_at);
+        if self.streams() == 0 && used_at.take_if(|at| at.elapsed() >= idle_max).is_some() {
+            self.disconnect();
+        }
     }
 
     /// Checks that the member responds before a write is sent that must not be sent twice. If the connection has been
@@ -265,6 +281,7 @@ impl MemberChannel {
     /// process that hangs. If this fails, nothing of the request has been sent.
     async fn active_channel(&self, max_wait: Duration) -> Result<ActiveChannel, Failure> {
         let limit = max_wait.min(self.factory.connect_timeout);
+        *lock(&self.used_at) = Some(Instant::now());
         let connection = self.connection();
         match timeout(limit, connection.get_or_try_init(|| self.connect())).await {
             Ok(Ok(connection)) => Ok(connection.active_channel.clone()),

@@ -105,6 +105,11 @@ impl MemberPool {
         self.discovered().leave(channel, election);
     }
 
+    /// Sends further requests to `channel` first, except those for the leader.
+    pub(super) fn prefer(&self, channel: &MemberChannel) {
+        self.discovered().preferred = Some(channel.address().clone());
+    }
+
     /// Returns all channels in the order in which to try them. For writes, the leader comes first: a follower would
     /// only forward them. Then come the member that responded last and those after it in the list. Members that did not
     /// respond, or that belong to another cluster, come last.

@@ -28,13 +28,18 @@ impl From<OpenError> for Error {
 // === impl RpcClient ===
 
 impl RpcClient {
-    /// Selects a member for a stream: a random one of those that responded last, so that clients with the same
+    /// Selects a member for a stream: that of the last stream, or else a random one, so that clients with the same
     /// configuration spread over the cluster. Avoids members in `tried` while there are others.
     pub(crate) fn choose_member(&self, tried: &[MemberAddress]) -> Arc<MemberChannel> {
         let members = self.members.by_preference(false);
         let is_untried = |member: &&Arc<MemberChannel>| !tried.contains(member.address());
         let is_preferred = |member: &&Arc<MemberChannel>| is_untried(member) && !member.is_cooling_down();
         let mut candidates: Vec<_> = members.iter().filter(is_preferred).collect();
+        let mut affinity = self.affinity();
+        let last = affinity.stream_member.as_ref();
+        if let Some(member) = candidates.iter().copied().find(|member| Some(member.address()) == last) {
+            return Arc::clone(member);
+        }
         if candidates.is_empty() {
             candidates = members.iter().filter(is_untried).collect();
         }
@@ -43,6 +48,7 @@ impl RpcClient {
         }
         let index = self.random() % candidates.len() as u64;
         let index = usize::try_from(index).expect("it is less than the number of members");
+        affinity.stream_member = Some(candidates[index].address().clone());
         Arc::clone(candidates[index])
     }
 
