@@ -274,6 +274,7 @@ impl Task {
             return;
         }
         self.tried.clear();
+        self.rpc.forget_stream_member();
         drop(self.take_stream());
     }
 

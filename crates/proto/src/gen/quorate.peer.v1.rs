@@ -140,6 +140,10 @@ pub struct AppendRequest {
     /// matching entry. Ignored before version 0.4.0.
     #[prost(bool, tag = "5")]
     pub is_heartbeat: bool,
+    /// Whether the request only announces `leader_commit`. The receiver then responds only if it fails. Set only if the
+    /// response metadata of the stream contains `quorate-commit-notices`.
+    #[prost(bool, tag = "6")]
+    pub is_commit_notice: bool,
 }
 /// See `Raft.Append`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -480,6 +484,9 @@ pub struct ReadIndexRequest {
     /// Free bytes on the disk of the sender's data directory; absent if the data is in memory.
     #[prost(uint64, optional, tag = "4")]
     pub free_disk_bytes: ::core::option::Option<u64>,
+    /// No client waits for the response, so the leader may confirm the index with its next regular heartbeat.
+    #[prost(bool, tag = "5")]
+    pub background: bool,
 }
 /// See `Forward.ReadIndex`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2383,6 +2390,31 @@ pub mod forward_client {
                 .insert(GrpcMethod::new("quorate.peer.v1.Forward", "Propose"));
             self.inner.unary(req, path, codec).await
         }
+        /// Like `Propose`, for one request after the other. Used from feature level 4 on.
+        pub async fn propose_each(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::ProposeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ProposeResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.peer.v1.Forward/ProposeEach",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.peer.v1.Forward", "ProposeEach"));
+            self.inner.streaming(req, path, codec).await
+        }
         /// Returns the log index that a linearizable read must wait for. A quorum confirms the leader after the request
         /// arrived.
         pub async fn read_index(
@@ -2429,6 +2461,20 @@ pub mod forward_server {
             &self,
             request: tonic::Request<super::ProposeRequest>,
         ) -> std::result::Result<tonic::Response<super::ProposeResponse>, tonic::Status>;
+        /// Server streaming response type for the ProposeEach method.
+        type ProposeEachStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ProposeResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Like `Propose`, for one request after the other. Used from feature level 4 on.
+        async fn propose_each(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::ProposeRequest>>,
+        ) -> std::result::Result<
+            tonic::Response<Self::ProposeEachStream>,
+            tonic::Status,
+        >;
         /// Returns the log index that a linearizable read must wait for. A quorum confirms the leader after the request
         /// arrived.
         async fn read_index(
@@ -2555,6 +2601,54 @@ pub mod forward_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.peer.v1.Forward/ProposeEach" => {
+                    #[allow(non_camel_case_types)]
+                    struct ProposeEachSvc<T: Forward>(pub Arc<T>);
+                    impl<
+                        T: Forward,
+                    > tonic::server::StreamingService<super::ProposeRequest>
+                    for ProposeEachSvc<T> {
+                        type Response = super::ProposeResponse;
+                        type ResponseStream = T::ProposeEachStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::ProposeRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Forward>::propose_each(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ProposeEachSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

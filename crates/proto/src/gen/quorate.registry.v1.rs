@@ -4276,8 +4276,8 @@ pub mod watch_request {
         pub subscription_id: u64,
     }
     /// See `acknowledge`. The client must acknowledge each `Progress` and each `Reset` as soon as it has applied
-    /// everything up to that revision; acknowledging a `Batch` is optional. Acknowledging a revision that was not sent is
-    /// INVALID_ARGUMENT, and ends the stream.
+    /// everything up to that revision; acknowledging a `Batch`, or a revision again, is optional. Acknowledging a revision
+    /// that was not sent is INVALID_ARGUMENT, and ends the stream.
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Acknowledge {
         /// The subscription.

@@ -9,12 +9,11 @@ use hyper_util::{
     rt::{TokioExecutor, TokioIo, TokioTimer},
     server::conn::auto::Builder,
 };
-use quorate_frontend::grpc;
+use quorate_frontend::{grpc, http::Dispatcher};
 use quorate_registry::{TaskPolicy, Tasks};
 use tokio::time::timeout;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::{service::Routes, transport::server::Connected as _};
-use tower::ServiceExt as _;
 
 use crate::listener::{Connection, Connections, HalfClose, Incoming, LastRequest, Pauses};
 
@@ -50,12 +49,11 @@ const PEER_STREAM_WINDOW: u32 = 4 << 20;
 const PEER_CONNECTION_WINDOW: u32 = 16 << 20;
 
 /// Returns the routes for a new connection.
-pub(super) type Routers = Arc<dyn Fn() -> Router + Send + Sync>;
+pub(super) type Routers = Arc<dyn Fn() -> Dispatcher + Send + Sync>;
 
 /// The same routes for all connections.
 pub(super) fn always(router: Router) -> Routers {
-    // Prepares the routes once, instead of for each request.
-    let router: Router = router.with_state(());
+    let router = Dispatcher::new(router);
     Arc::new(move || router.clone())
 }
 
@@ -154,7 +152,7 @@ impl Server {
         let service = service_fn(move |mut request: Request<body::Incoming>| {
             let begun = last_request.begin(&request, &pauses);
             request.extensions_mut().insert(client.clone());
-            let response = router.clone().oneshot(request);
+            let response = router.respond(request.map(axum::body::Body::new));
             begun.then(|()| response)
         });
         let mut serving = pin!(self.http.serve_connection(TokioIo::new(connection), service));

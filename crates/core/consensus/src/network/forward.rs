@@ -214,6 +214,7 @@ impl PeerChannels {
         leader: u64,
         info: &MemberInfo,
         position: RaftPosition,
+        background: bool,
         disk: &DiskReports,
     ) -> Result<LogIndex, ReadIndexError> {
         use pb::read_index_response::Result;
@@ -224,6 +225,7 @@ impl PeerChannels {
             vote: Some(wire::vote_to_wire(&position.vote)),
             last_log_index: position.last_log,
             free_disk_bytes: disk.own_free(),
+            background,
         };
         let result = client.read_index(request).await;
         let unconfirmed = |problem: &str| ReadIndexError::Unconfirmed(format!("leader {leader}: {problem}"));

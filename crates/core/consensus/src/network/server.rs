@@ -311,7 +311,10 @@ impl pb::forward_server::Forward for PeerService {
             id,
             position: RaftPosition { vote, last_log },
         });
-        let result = match self.consensus.read_index_locally(requester, READ_INDEX_TIMEOUT).await {
+        let confirming = self
+            .consensus
+            .read_index_locally(requester, request.background, READ_INDEX_TIMEOUT);
+        let result = match confirming.await {
             Ok(index) => Result::Confirmed(Confirmed {
                 log_index: index.get(),
                 read_only: self.consensus.read_only_reason().unwrap_or_default(),
