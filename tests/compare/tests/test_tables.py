@@ -63,10 +63,10 @@ class Rewrite(unittest.TestCase):
 
     def test_churn_compares_the_last_quarter_with_the_second(self) -> None:
         results = bench.Results()
-        for name in ["memory", "disk", "puts"]:
+        for name in ["memory", "disk", "timeline", "puts"]:
             for quarter, value in enumerate([100, 200, 300, 206], 1):
                 results.add(f"churn, {name}-{quarter}", "quorate", value)
-        self.assertIn("| disk, MiB | 100 | 200 | 300 | 206 | +3.0 % |", bench.render_churn(results))
+        self.assertIn("| log and snapshots, MiB | 100 | 200 | 300 | 206 | +3.0 % |", bench.render_churn(results))
 
     def test_readme_is_written_only_with_all_its_figures(self) -> None:
         old = (ROOT / "README.md").read_text(encoding="utf-8")

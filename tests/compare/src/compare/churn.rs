@@ -40,6 +40,7 @@ pub(super) async fn measure(cluster: &Cluster, instances: u32, time: Duration) -
     let (mut ticks, mut details, mut highest) = (interval(STEP), BTreeMap::new(), 0_f64);
     for quarter in 1..=4 {
         let (began, mut steps, mut resident, mut disk) = (Instant::now(), 0, 0_f64, 0);
+        let mut timeline = 0;
         while began.elapsed() < time / 4 {
             ticks.tick().await;
             let puts = numbers(step, PUTS_PER_STEP);
@@ -56,10 +57,17 @@ pub(super) async fn measure(cluster: &Cluster, instances: u32, time: Duration) -
             join_all(oldest.map(|lease| registry.revoke(0, lease))).await;
             step += 1;
             resident = resident.max(memory::resident_mib(&members)?);
-            disk = disk.max(keys::disk_bytes(cluster.directory()));
+            let events = timeline_bytes(cluster);
+            timeline = timeline.max(events);
+            disk = disk.max(keys::disk_bytes(cluster.directory()).saturating_sub(events));
         }
         let rate = f64::from(steps * PUTS_PER_STEP) / began.elapsed().as_secs_f64();
-        let figures = [("memory", resident), ("disk", memory::mib(disk)), ("puts", rate)];
+        let figures = [
+            ("memory", resident),
+            ("disk", memory::mib(disk)),
+            ("timeline", memory::mib(timeline)),
+            ("puts", rate),
+        ];
         eprintln!("quarter {quarter}: {figures:.1?}, {failed} failed steps so far");
         details.extend(figures.map(|(name, value)| (format!("{name}-{quarter}"), value)));
         highest = highest.max(resident);
@@ -68,6 +76,14 @@ pub(super) async fn measure(cluster: &Cluster, instances: u32, time: Duration) -
         details,
         ..WindowResult::only(highest)
     })
+}
+
+/// The timeline is a history, and is meant to grow up to its limit.
+fn timeline_bytes(cluster: &Cluster) -> u64 {
+    let directory = |member| cluster.directory().join(format!("member-{member}/snapshots/timeline"));
+    (1..=cluster.members())
+        .map(|member| keys::disk_bytes(&directory(member)))
+        .sum()
 }
 
 /// Registers each instance with a lease of its own, and returns the leases.
