@@ -54,8 +54,9 @@ fn build(stage: &[Instruction]) -> Result<Root, String> {
     let compiler = format!(
         "#!/bin/sh\n\
          [ \"$1\" = build ] || exec '{}' \"$@\"\n\
+         if [ \"$2\" = --profile ]; then profile=$3; else profile=release; fi\n\
          while [ \"$1\" != --package ]; do shift; done\n\
-         install -D /quorate \"{SOURCES}/target/release/${{2%-cli}}\"\n",
+         install -D /quorate \"{SOURCES}/target/$profile/${{2%-cli}}\"\n",
         env!("CARGO")
     );
     fs::copy(binary_under_test(), root.join("/quorate")).unwrap();
