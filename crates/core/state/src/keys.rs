@@ -11,6 +11,7 @@ mod history;
 mod last_change;
 mod objects;
 mod rollback;
+mod versions;
 mod weights;
 mod write;
 
@@ -19,7 +20,7 @@ use std::{ops::Bound, sync::Arc};
 use imbl::{OrdMap, OrdSet};
 use quorate_model::{
     LeaseId, LeaseTtl, LogTime, Revision, TokenId,
-    keys::{Deletion, HistoryDepth, Key, KeyEntry, KeyName, KeyScope, KeyVersion, LockDelay, PackedEntry, StoreSize},
+    keys::{Deletion, HistoryDepth, Key, KeyEntry, KeyName, KeyScope, LockDelay, PackedEntry, StoreSize},
 };
 
 use crate::token_shares::TokenShares;
@@ -33,6 +34,7 @@ pub use history::PastVersion;
 pub(crate) use objects::{KeyObject, Place};
 pub use rollback::RollbackPreview;
 pub(crate) use rollback::Undo;
+use versions::Versions;
 pub use write::{KeyRejection, KeyWrite, TransactionOutcome};
 
 /// All keys. A clone costs O(1).
@@ -55,8 +57,7 @@ pub struct KeyStore {
     boundaries: Boundaries,
     /// When ephemeral keys of the default namespace were last deleted.
     marks: OrdMap<Key, Revision>,
-    /// By key and revision, each with the revision that replaced it.
-    history: OrdMap<(Key, Revision), (KeyVersion, Revision)>,
+    history: Versions,
     /// For each group, by the revision that replaced them: an old value is needed most just after it was overwritten.
     history_by_age: EvictionQueue<(Revision, Key, Revision)>,
     /// The held and the delayed keys.

@@ -1,6 +1,6 @@
 //! The history of keys: how a change adds to it, and what it tells about earlier revisions.
 
-use std::{cmp::Ordering, iter, sync::Arc};
+use std::{cmp::Ordering, iter, ops::Bound, sync::Arc};
 
 use quorate_model::{
     NamespaceName, Revision,
@@ -48,9 +48,7 @@ impl KeyStore {
             return PastVersion::Known(None);
         }
         // Versions are dropped in their order, so only a time with a holder is missing between two of them.
-        if let Some(((found, _), (version, replaced_at))) = self.history.get_prev(&(key.clone(), revision))
-            && found == key
-        {
+        if let Some((version, replaced_at)) = self.history.at(key, revision) {
             return if revision < *replaced_at {
                 PastVersion::Known(version.entry().cloned())
             } else {
@@ -97,18 +95,16 @@ impl KeyStore {
     pub fn versions(&self, key: &Key) -> Vec<KeyVersion> {
         let entry = self.entry(key).map(KeyVersion::Put);
         let deletion = self.deletions.get(key).map(|latest| Arc::clone(&latest.version));
-        let earlier = self
-            .earlier_versions(key)
-            .rev()
-            .map(|(_, (version, _))| version.clone());
+        let earlier = self.history.of(key).iter().rev().map(|(version, _)| version.clone());
         let latest = entry.into_iter().chain(deletion.map(KeyVersion::Deleted));
         latest.chain(earlier).collect()
     }
 
     /// The keys and revisions of the earlier versions in a scope, in order.
-    pub(crate) fn history_of<'a>(&'a self, scope: &'a KeyScope) -> impl Iterator<Item = &'a (Key, Revision)> {
-        let rest = self.history.range((scope.first(), Revision::ZERO)..);
-        rest.map(|(id, _)| id).take_while(|(key, _)| scope.contains(key))
+    pub(crate) fn history_of<'a>(&'a self, scope: &'a KeyScope) -> impl Iterator<Item = (&'a Key, Revision)> {
+        let rest = self.history.range(Bound::Included(scope.first()));
+        let ids = rest.map(|(version, _)| (version.key(), version.stamp().revision));
+        ids.take_while(|(key, _)| scope.contains(key))
     }
 
     /// The size of the history beyond which the next transaction keeps no versions: it can replace far more bytes than it
@@ -202,7 +198,7 @@ impl KeyStore {
         while dropped < 2 * CHANGES_MAX
             && let Some((_, key, revision)) = versions.select(&self.history_by_age)
         {
-            self.remove_version(&(key, revision));
+            self.remove_version(&key, revision);
             dropped += 1;
         }
     }
@@ -230,27 +226,20 @@ impl KeyStore {
             self.depth_of(key)
         };
         if depth > HistoryDepth::NONE && !is_held(&version) {
-            self.insert_version(version, now);
+            self.insert_version(version, now, depth.get().into());
+        } else {
+            self.trim_history(key, depth);
         }
-        self.trim_history(key, depth);
     }
 
     /// Returns the number of dropped versions.
     fn trim_history(&mut self, key: &Key, depth: HistoryDepth) -> usize {
-        let excess = self.earlier_versions(key).rev().skip(depth.get().into());
-        let excess: Vec<(Key, Revision)> = excess.map(|(id, _)| id.clone()).collect();
-        for id in &excess {
-            self.remove_version(id);
+        let excess = self.history.of(key).iter().rev().skip(depth.get().into());
+        let excess: Vec<Revision> = excess.map(|(version, _)| version.stamp().revision).collect();
+        for revision in &excess {
+            self.remove_version(key, *revision);
         }
         excess.len()
-    }
-
-    pub(super) fn earlier_versions(
-        &self,
-        key: &Key,
-    ) -> impl DoubleEndedIterator<Item = (&(Key, Revision), &(KeyVersion, Revision))> + use<'_> {
-        let (first, last) = (Revision::ZERO, Revision::new(u64::MAX));
-        self.history.range((key.clone(), first)..=(key.clone(), last))
     }
 
     /// The built-in depth for the default namespace, unless a setting replaces it.

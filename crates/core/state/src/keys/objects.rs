@@ -9,8 +9,8 @@ use quorate_model::{
 };
 
 use super::{
-    Boundaries, Delay, EvictionQueue, Gap, GapKind, KeyStore, Latest, Settings, Usage, boundaries::matching_keys,
-    group::prefix_path,
+    Boundaries, Delay, EvictionQueue, Gap, GapKind, Group, KeyStore, Latest, Settings, Usage,
+    boundaries::matching_keys, group::prefix_path,
 };
 use crate::format::{ObjectV1, key_objects, object_hash};
 
@@ -30,6 +30,11 @@ pub(crate) enum KeyObject {
 pub(crate) enum Place {
     Latest { since: Revision, is_lock: bool },
     Replaced { at: Revision },
+}
+
+/// The item of an earlier version in the eviction queue.
+fn age_of(version: &KeyVersion, replaced_at: Revision) -> (Revision, Key, Revision) {
+    (replaced_at, version.key().clone(), version.stamp().revision)
 }
 
 impl KeyStore {
@@ -53,8 +58,8 @@ impl KeyStore {
         let entries = self.entries.into_all();
         let entries = entries.map(|packed| Latest::unpack(&packed, packed.key()).object(KeyVersion::Put));
         let deletions = self.deletions.into_iter().map(|(_, it)| it.object(KeyVersion::Deleted));
-        let history = self.history.into_iter();
-        let history = history.map(|(_, (version, at))| KeyObject::Version(version, Place::Replaced { at }));
+        let history = self.history.into_all();
+        let history = history.map(|(version, at)| KeyObject::Version(version, Place::Replaced { at }));
         let delays = self.delays.into_iter().map(|(key, delay)| KeyObject::Delay(key, delay));
         let marks = self.marks.into_iter().map(|(key, at)| KeyObject::Mark(key, at));
         let all = settings.into_iter().chain(depths).chain(entries).chain(deletions);
@@ -83,7 +88,7 @@ impl KeyStore {
                 (KeyVersion::Deleted(deletion), Place::Latest { since, is_lock }) => {
                     self.insert_deletion(deletion, since, is_lock);
                 }
-                (version, Place::Replaced { at }) => self.insert_version(version, at),
+                (version, Place::Replaced { at }) => self.insert_version(version, at, usize::MAX),
             },
             KeyObject::Settings(_)
             | KeyObject::Depth(..)
@@ -109,8 +114,8 @@ impl KeyStore {
             self.deletions_by_age.insert(self.deletion_group(key), latest.age(), 1);
         }
         self.history_by_age = EvictionQueue::default();
-        for ((key, revision), (version, at)) in &self.history {
-            let (group, age) = (self.history_group(key), (*at, key.clone(), *revision));
+        for (version, at) in self.history.range(Bound::Unbounded) {
+            let (group, age) = (self.history_group(version.key()), age_of(version, *at));
             self.history_by_age.insert(group, age, version.size());
         }
     }
@@ -129,22 +134,13 @@ impl KeyStore {
                 self.deletions_by_age.insert(new, latest.age(), 1);
             }
         }
-        let (first, last) = (Revision::ZERO, Revision::new(u64::MAX));
-        let replaced = matching_keys(patterns, |from| {
-            let revision = if matches!(from, Bound::Excluded(_)) {
-                last
-            } else {
-                first
-            };
-            let bounds = (from.map(|key| (key, revision)), Bound::Unbounded);
-            history.range::<_, (Key, Revision)>(bounds).next().map(|(id, _)| &id.0)
-        });
+        let replaced = matching_keys(patterns, |from| Some(history.range(from).next()?.0.key()));
         for key in replaced {
             let Some((old, new)) = groups(key) else {
                 continue;
             };
-            for ((_, revision), (version, at)) in history.range((key.clone(), first)..=(key.clone(), last)) {
-                let age = (*at, key.clone(), *revision);
+            for (version, at) in history.of(key) {
+                let age = age_of(version, *at);
                 self.history_by_age.remove(old.clone(), age.clone(), version.size());
                 self.history_by_age.insert(new.clone(), age, version.size());
             }
@@ -156,7 +152,7 @@ impl KeyStore {
         let exists = match (version, place) {
             (KeyVersion::Put(_), Place::Latest { .. }) => self.entries.get(key).is_some(),
             (KeyVersion::Deleted(_), Place::Latest { .. }) => self.deletions.contains_key(key),
-            (_, Place::Replaced { .. }) => self.history.contains_key(&(key.clone(), revision)),
+            (_, Place::Replaced { .. }) => self.history.contains(key, revision),
         };
         !exists && revision <= now
     }
@@ -217,26 +213,28 @@ impl KeyStore {
         self.subtract(latest.object(KeyVersion::Deleted));
     }
 
-    pub(super) fn insert_version(&mut self, version: KeyVersion, at: Revision) {
-        let id = (version.key().clone(), version.stamp().revision);
-        // Only a damaged snapshot can contain the version already.
-        self.remove_version(&id);
+    /// Adds an earlier version, and drops those of its key beyond the newest `depth`.
+    pub(super) fn insert_version(&mut self, version: KeyVersion, at: Revision, depth: usize) {
+        let group = self.history_group(version.key());
         self.history_len += version.size() as u64;
-        let group = self.history_group(&id.0);
         self.history_by_age
-            .insert(group, (at, id.0.clone(), id.1), version.size());
+            .insert(group.clone(), age_of(&version, at), version.size());
         self.add(KeyObject::Version(version.clone(), Place::Replaced { at }));
-        self.history.insert(id, (version, at));
+        for (dropped, replaced_at) in self.history.insert((version, at), depth) {
+            self.forget_version(group.clone(), dropped, replaced_at);
+        }
     }
 
-    pub(crate) fn remove_version(&mut self, id: &(Key, Revision)) {
-        if let Some((version, at)) = self.history.remove(id) {
-            self.history_len -= version.size() as u64;
-            let group = self.history_group(&id.0);
-            self.history_by_age
-                .remove(group, (at, id.0.clone(), id.1), version.size());
-            self.subtract(KeyObject::Version(version, Place::Replaced { at }));
+    pub(crate) fn remove_version(&mut self, key: &Key, revision: Revision) {
+        if let Some((version, at)) = self.history.remove(key, revision) {
+            self.forget_version(self.history_group(key), version, at);
         }
+    }
+
+    fn forget_version(&mut self, group: Group, version: KeyVersion, at: Revision) {
+        self.history_len -= version.size() as u64;
+        self.history_by_age.remove(group, age_of(&version, at), version.size());
+        self.subtract(KeyObject::Version(version, Place::Replaced { at }));
     }
 
     pub(crate) fn set_delay(&mut self, key: &Key, delay: Option<Delay>) {

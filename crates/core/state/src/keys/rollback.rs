@@ -134,7 +134,7 @@ impl KeyStore {
     fn was_overwritten(&self, key: &Key) -> bool {
         let current = self.entry(key);
         let mut next = current.as_ref().filter(|entry| entry.holder.is_none());
-        for (_, (version, replaced_at)) in self.earlier_versions(key).rev() {
+        for (version, replaced_at) in self.history.of(key).iter().rev() {
             let is_data = version.entry().is_some_and(|entry| !has_lock_flags(entry));
             if is_data && next.is_some_and(|entry| entry.revision() == *replaced_at) {
                 return true;
@@ -148,7 +148,7 @@ impl KeyStore {
     ///
     /// Versions from before feature level 4 have no marker, but a holder has left a hole in their history.
     fn was_locked(&self, key: &Key) -> bool {
-        let mut earlier = self.earlier_versions(key).rev().map(|(_, replaced)| replaced);
+        let mut earlier = self.history.of(key).iter().rev();
         let last = if let Some(entry) = self.entries.get(key) {
             let (_, is_lock) = entry.history();
             if is_lock || entry.holder().is_some() {

@@ -166,10 +166,11 @@ impl Plan {
             store.set_delay(&key, Some(delay));
         }
         for (scope, max) in self.purges {
-            let purged: Vec<_> = store.history_of(&scope).take(max).cloned().collect();
+            let purged = store.history_of(&scope).take(max);
+            let purged: Vec<_> = purged.map(|(key, revision)| (key.clone(), revision)).collect();
             changed += purged.len();
-            for id in &purged {
-                store.remove_version(id);
+            for (key, revision) in purged {
+                store.remove_version(&key, revision);
             }
         }
         state.enforce_history_limits();
