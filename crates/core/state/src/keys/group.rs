@@ -97,9 +97,11 @@ impl Boundaries {
 // === impl EvictionQueue ===
 
 impl<T: Ord + Clone> EvictionQueue<T> {
-    pub(super) fn insert(&mut self, group: Group, item: T, weight: usize) {
-        self.weights.add(&group.0, weight);
-        self.items.insert((group, Some(item)));
+    pub(super) fn insert(&mut self, Group(path): Group, item: T, weight: usize) {
+        self.weights.add(&path, weight);
+        // The items of a group share one path, so that searching and copying nodes touches little memory.
+        let shared = self.weights.stored(&path).cloned().unwrap_or(path);
+        self.items.insert((Group(shared), Some(item)));
     }
 
     pub(super) fn remove(&mut self, group: Group, item: T, weight: usize) {

@@ -42,6 +42,15 @@ impl Weights {
         self.demote(index);
     }
 
+    /// The copy of a path in this tree, if it was added.
+    pub(super) fn stored(&self, path: &[u8]) -> Option<&Bytes> {
+        let mut end = self;
+        while let Some(index) = end.branch_to(path) {
+            end = &end.branches[index];
+        }
+        (*end.path == *path).then_some(&end.path)
+    }
+
     pub(super) fn total(&self) -> usize {
         self.total
     }
