@@ -122,10 +122,17 @@ impl KeyStore {
 
     /// Writes or deletes a key, at most once for each revision. Returns the change for watchers.
     ///
-    /// `ceiling` is the [`KeyStore::history_ceiling`] from before the transaction.
-    pub(crate) fn write(&mut self, key: &Key, entry: Option<Arc<KeyEntry>>, stamp: &Stamp, ceiling: u64) -> KeyVersion {
+    /// `stored` is its current entry, and `ceiling` is the [`KeyStore::history_ceiling`] from before the transaction.
+    pub(crate) fn write(
+        &mut self,
+        key: &Key,
+        stored: Option<&PackedEntry>,
+        entry: Option<Arc<KeyEntry>>,
+        stamp: &Stamp,
+        ceiling: u64,
+    ) -> KeyVersion {
         let now = stamp.revision;
-        let replaced = self.uncount_entry(key);
+        let replaced = stored.map(|packed| self.uncount_entry(key, packed));
         if entry.is_none() && replaced.as_ref().is_some_and(|old| old.version.is_ephemeral()) {
             self.mark_deletion(key, now);
         }

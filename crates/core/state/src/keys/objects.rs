@@ -176,15 +176,15 @@ impl KeyStore {
     }
 
     /// Subtracts an entry from the indexes, the sizes and the hash. The caller has to replace or remove it in `entries`.
-    pub(super) fn uncount_entry(&mut self, key: &Key) -> Option<Latest<KeyEntry>> {
-        let latest = Latest::unpack(self.entries.get(key)?, key.clone());
+    pub(super) fn uncount_entry(&mut self, key: &Key, packed: &PackedEntry) -> Latest<KeyEntry> {
+        let latest = Latest::unpack(packed, key.clone());
         self.len -= latest.version.size() as u64;
         if latest.version.holder.is_some() {
             self.held.remove(key);
             self.lock_usage.subtract(self.group_of(key), 1);
         }
         self.subtract(latest.object(KeyVersion::Put));
-        Some(latest)
+        latest
     }
 
     pub(super) fn insert_deletion(&mut self, version: Arc<Deletion>, since: Revision, is_lock: bool) {

@@ -75,11 +75,13 @@ impl State {
 
     /// Writes or deletes a key, and records which lease holds it.
     pub(crate) fn write_key(&mut self, key: &Key, entry: Option<Arc<KeyEntry>>, stamp: &Stamp, ceiling: u64) -> Event {
-        self.observe_key(key, entry.as_deref(), stamp);
+        let stored = self.keys.get(key).cloned();
+        self.observe_key(key, stored.as_ref(), entry.as_deref(), stamp);
         if !self.quotas.is_empty() {
-            self.quotas.count_key(self.keys.entry(key).as_deref(), entry.as_deref());
+            let old = stored.as_ref().map(|packed| packed.unpack_as(key.clone()));
+            self.quotas.count_key(old.as_deref(), entry.as_deref());
         }
-        let old = self.keys.get(key).and_then(|old| Some(old.holder()?.lease));
+        let old = stored.as_ref().and_then(|old| Some(old.holder()?.lease));
         let new = entry.as_ref().and_then(|new| Some(new.holder?.lease));
         if let Some(id) = old.filter(|_| old != new) {
             self.leases.set_held(id, key, false);
@@ -87,7 +89,7 @@ impl State {
         if let Some(id) = new.filter(|_| old != new) {
             self.leases.set_held(id, key, true);
         }
-        Event::Key(self.keys.write(key, entry, stamp, ceiling))
+        Event::Key(self.keys.write(key, stored.as_ref(), entry, stamp, ceiling))
     }
 
     /// Marks a strict lease as ended, or removes a session.

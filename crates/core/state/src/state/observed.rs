@@ -79,9 +79,8 @@ impl State {
     }
 
     /// Records the write of a key before it is made, if the entry is observed.
-    pub(super) fn observe_key(&mut self, key: &Key, new: Option<&KeyEntry>, stamp: &Stamp) {
+    pub(super) fn observe_key(&mut self, key: &Key, old: Option<&PackedEntry>, new: Option<&KeyEntry>, stamp: &Stamp) {
         let Some(changed) = &mut self.changed_keys else { return };
-        let old = self.keys.get(key);
         changed.push(KeyChange {
             key: key.clone(),
             kind: match (old, new) {

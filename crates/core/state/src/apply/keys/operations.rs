@@ -1,12 +1,12 @@
 //! Plans the operations of a transaction, and checks its conditions and the limits.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
 use quorate_model::{
     FeatureLevel, Revision,
     keys::{
-        Comment, Key, KeyAction, KeyEntry, KeyName, KeyPermission, KeyScope, Operation, PackedEntry, Requires, Stamp,
-        TransactionParts, Value,
+        Comment, Key, KeyAction, KeyName, KeyPermission, KeyScope, Operation, PackedEntry, Requires, Stamp,
+        TransactionParts,
         limits::{CHANGES_MAX, DEPTH_RULES_MAX, DEPTH_RULES_PER_GROUP_MAX},
     },
     limits::ROLES_MAX,
@@ -125,12 +125,14 @@ impl Planner<'_> {
         match operation {
             Operation::Put { value, flags, .. } => {
                 let key = scope.first();
-                if !self.owned.contains(&key.name) {
+                let stored = state.keys().get(&key);
+                let may_be_held = stored.and_then(PackedEntry::holder).is_some() || self.plan.writes.contains_key(&key);
+                if may_be_held && !self.owned.contains(&key.name) {
                     self.break_lock(&key, self.transaction.force)?;
                 }
-                let stored = state.keys().get(&key).map(PackedEntry::revision);
-                self.plan.outcome.revision = self.plan.outcome.revision.max(stored.unwrap_or_default());
-                self.put(key, value, *flags);
+                let revision = stored.map(PackedEntry::revision).unwrap_or_default();
+                self.plan.outcome.revision = self.plan.outcome.revision.max(revision);
+                self.plan.put(stored, key, value, *flags);
             }
             Operation::Delete(_) => self.delete(&scope)?,
             Operation::Rollback { to, .. } => self.rollback(&scope, *to)?,
@@ -150,14 +152,6 @@ impl Planner<'_> {
             }
         }
         Ok(())
-    }
-
-    fn put(&mut self, key: Key, value: &Value, flags: u64) {
-        let new = || KeyEntry::new(key.clone(), Value::default(), self.plan.stamp.clone());
-        let current = self.plan.get(self.state, &key);
-        let mut entry = current.map_or_else(new, Arc::unwrap_or_clone);
-        (entry.value, entry.flags) = (value.clone(), flags);
-        self.plan.set(self.state, key, Some(entry));
     }
 
     /// Before a write: ends the lease that holds the key, or rejects the write. A lock that this transaction has acquired
@@ -212,7 +206,9 @@ impl Planner<'_> {
             }
             match store.undo((scope, to), &key, current.as_deref())? {
                 Undo::Skip => self.plan.outcome.skipped += 1,
-                Undo::Write(wanted) if !self.must_stop()? => self.put(key, &wanted.value, wanted.flags),
+                Undo::Write(wanted) if !self.must_stop()? => {
+                    self.plan.put(store.get(&key), key, &wanted.value, wanted.flags);
+                }
                 Undo::Delete if !self.must_stop()? => {
                     deleted += 1;
                     self.plan.set(self.state, key, None);

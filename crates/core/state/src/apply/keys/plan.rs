@@ -7,7 +7,7 @@ use std::{
 
 use quorate_model::{
     LeaseId,
-    keys::{HistoryDepth, Key, KeyEntry, KeyHolder, KeyScope, Stamp, limits::KEYS_MAX},
+    keys::{HistoryDepth, Key, KeyEntry, KeyHolder, KeyScope, PackedEntry, Stamp, Value, limits::KEYS_MAX},
 };
 
 use crate::{Event, KeyRejection, LeaseRecord, Limit, Rejection, State, StrictLease, TransactionOutcome, keys::Delay};
@@ -65,7 +65,23 @@ impl Plan {
 
     /// Plans a new entry for a key. If it has the content of the stored one, the key keeps its version.
     pub(super) fn set(&mut self, state: &State, key: Key, entry: Option<KeyEntry>) {
-        let is_same = match (state.keys().get(&key), &entry) {
+        self.replace(state.keys().get(&key), key, entry);
+    }
+
+    /// Plans new content for a key. `stored` is its entry in the state.
+    pub(super) fn put(&mut self, stored: Option<&PackedEntry>, key: Key, value: &Value, flags: u64) {
+        let current = match self.writes.get(&key) {
+            Some(planned) => planned.clone(),
+            None => stored.map(|packed| packed.unpack_as(key.clone())),
+        };
+        let new = || KeyEntry::new(key.clone(), Value::default(), self.stamp.clone());
+        let mut entry = current.map_or_else(new, Arc::unwrap_or_clone);
+        (entry.value, entry.flags) = (value.clone(), flags);
+        self.replace(stored, key, Some(entry));
+    }
+
+    fn replace(&mut self, stored: Option<&PackedEntry>, key: Key, entry: Option<KeyEntry>) {
+        let is_same = match (stored, &entry) {
             (Some(old), Some(new)) => {
                 old.has_content_of(new) && (old.holder(), old.lock_index()) == (new.holder, new.lock_index)
             }
