@@ -32,7 +32,9 @@ pub(crate) use self::{
     successor::{Reason, Successor, advantage, choose_successor, rank},
     topology::{FAST_SYNC, Fitness, Report, SLOW_SYNC, SYNCS_PER_WRITE_MAX, Topology},
 };
-use crate::{causes::Causes, snapshot::transfers::SnapshotTransfers, timing::Timing, voter_sets::VoterSets};
+use crate::{
+    causes::Causes, runtime::next_tick, snapshot::transfers::SnapshotTransfers, timing::Timing, voter_sets::VoterSets,
+};
 
 /// The interval at which this member observes itself and draws conclusions.
 pub(crate) const TICK: Duration = Duration::from_millis(100);
@@ -73,7 +75,7 @@ struct Observations {
     /// One entry for each other member.
     peers: BTreeMap<MemberId, Peer>,
     hand_over: Option<(HandOver, Instant)>,
-    ticked_at: Option<Instant>,
+    tick_due_at: Option<Instant>,
     /// The delays of the last ticks.
     lags: [Duration; LAGS_KEPT],
 }
@@ -127,12 +129,13 @@ impl Health {
             .collect();
     }
 
-    /// Records the report of this member. Called once in each [`TICK`].
-    pub(crate) fn tick(&self, own: Report) {
+    /// Records the report of this member. Called once in each [`TICK`]. Returns when the next call is due.
+    pub(crate) fn tick(&self, own: Report) -> Instant {
         let mut observations = self.lock();
         observations.lags.rotate_right(1);
         observations.lags[0] = observations.current_lag();
-        (observations.own, observations.ticked_at) = (own, Some(Instant::now()));
+        observations.own = own;
+        *observations.tick_due_at.insert(next_tick(TICK))
     }
 
     /// The longest recent delay of a tick.
@@ -291,8 +294,7 @@ impl Observations {
     }
 
     fn current_lag(&self) -> Duration {
-        self.ticked_at
-            .map_or(Duration::ZERO, |at| at.elapsed().saturating_sub(TICK))
+        self.tick_due_at.map_or(Duration::ZERO, |at| at.elapsed())
     }
 }
 

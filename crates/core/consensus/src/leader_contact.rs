@@ -11,7 +11,7 @@ use std::{
 
 use tokio::time::{Instant, sleep};
 
-use crate::type_config::LeaderId;
+use crate::{runtime::next_tick, type_config::LeaderId};
 
 /// Messages of a leader can still arrive for this time after its process has ended.
 const DELIVERY_TIME_MAX: Duration = Duration::from_millis(100);
@@ -56,13 +56,19 @@ impl LeaderContact {
     /// member, during which messages wait in its sockets, does not count.
     pub(crate) async fn wait_silent(&self, leadership: LeaderId, silence_max: Duration, step_max: Duration) {
         let (mut silence, mut heard_before) = (Duration::ZERO, None);
+        let mut is_silent = false;
         while silence < silence_max {
-            let step = step_max.min(silence_max.saturating_sub(silence));
+            let mut step = step_max.min(silence_max.saturating_sub(silence));
+            // On the grid, late timers shorten the steps, so that a busy member would count a silence too slowly.
+            if !is_silent {
+                step = step.min(next_tick(step_max) - Instant::now());
+            }
             sleep(step).await;
             let heard = self.last_heard(leadership);
+            is_silent = heard.is_some() && heard == heard_before;
             silence = match heard {
                 None => Duration::ZERO,
-                Some(_) if heard == heard_before => silence + step,
+                Some(_) if is_silent => silence + step,
                 Some(at) => at.elapsed().min(step),
             };
             heard_before = heard;

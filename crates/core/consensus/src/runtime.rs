@@ -5,6 +5,7 @@
 //! everywhere but in a simulation, all calls go to tokio.
 
 mod gate;
+mod grid;
 mod instant;
 mod random;
 mod simulation;
@@ -19,11 +20,13 @@ use openraft_rt_tokio::TokioRuntime;
 
 pub use self::{
     gate::Gate,
+    grid::sleep_to_tick,
     instant::NodeInstant,
     random::NodeRandom,
     simulation::{ClockRate, SimulationContext},
     timeout::NodeTimeout,
 };
+pub(crate) use grid::next_tick;
 pub(crate) use timeout::with_own_timeout;
 
 /// Wraps a task of a node. In a simulation the task pauses while its node is stopped; elsewhere it runs unchanged.

@@ -10,10 +10,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_consensus::Applied;
+use quorate_consensus::{Applied, runtime::sleep_to_tick};
 use quorate_model::MemberId;
 use quorate_state::{Command, Outcome};
-use tokio::time::sleep;
 
 use crate::{TaskPolicy, Tasks, consensus_api::ConsensusApi};
 
@@ -36,7 +35,7 @@ async fn run<Q: ConsensusApi>(own_id: MemberId, consensus: Q) {
     let command = Command::PassTime.encode();
     let command = command.expect("a command without values is always short enough");
     loop {
-        sleep(CHECK_INTERVAL).await;
+        sleep_to_tick(CHECK_INTERVAL).await;
         while is_due(own_id, &consensus) && propose(own_id, &consensus, command.clone()).await {}
     }
 }

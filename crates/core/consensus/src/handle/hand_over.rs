@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep};
 use super::Consensus;
 use crate::{
     health::{Decision, HandOver, HandOverTimer, Reason, TICK, choose_successor},
+    runtime::sleep_to_tick,
     type_config::Vote,
 };
 
@@ -101,7 +102,7 @@ impl Consensus {
         let committed = || self.metrics().borrow_watched().local_committed.map(|last| last.index);
         let (mut required, mut next_required) = (committed(), (committed(), Instant::now()));
         loop {
-            sleep(TICK).await;
+            sleep_to_tick(TICK).await;
             let (topology, last, now) = (self.topology(), self.health.hand_over(), Instant::now());
             if now - next_required.1 >= CURRENT_WITHIN {
                 (required, next_required) = (next_required.0, (committed(), now));

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use openraft::{ServerState, async_runtime::WatchReceiver as _, raft::AppendEntriesRequest};
 use quorate_model::MemberId;
 use quorate_storage::Log;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{Consensus, campaigns::Campaigns, heartbeats::quorum_silence};
 use crate::{
@@ -30,7 +30,8 @@ const CLIENTS_MOVE_WITHIN: Duration = Duration::from_secs(5);
 /// Measures for how long a value has not changed. It counts ticks, so that a pause of the process does not count.
 #[derive(Debug, Default)]
 struct Stopwatch {
-    value: Option<u64>,
+    /// The value, and the time of its first tick.
+    first: Option<(u64, Instant)>,
     time: Duration,
 }
 
@@ -152,7 +153,7 @@ impl Consensus {
         let own = self.identity.member_id;
         loop {
             let leader = self.active_leader();
-            self.health.tick(Report {
+            let due_at = self.health.tick(Report {
                 leader,
                 commit_wait: commit.tick(self.first_uncommitted()),
                 ..disk.tick(&self.log, leader.is_some())
@@ -165,7 +166,7 @@ impl Consensus {
                 .set(topology.fitness(own).quorum_link == LinkState::Lossy);
             campaigns.tick(self, &topology);
             self.step_down_if_replaced(&topology);
-            sleep(TICK).await;
+            sleep_until(due_at).await;
         }
     }
 
@@ -256,8 +257,12 @@ impl Consensus {
 impl Stopwatch {
     /// Returns for how long `value` has been the same; zero without a value.
     fn tick(&mut self, value: Option<u64>) -> Duration {
-        let is_same = value.is_some() && value == self.value;
-        (self.value, self.time) = (value, if is_same { self.time + TICK } else { Duration::ZERO });
+        match self.first.filter(|(known, _)| Some(*known) == value) {
+            None => (self.first, self.time) = (value.map(|value| (value, Instant::now())), Duration::ZERO),
+            // If the first tick was late, the next one follows too soon to count.
+            Some((_, since)) if since.elapsed() < self.time + TICK * 9 / 10 => {}
+            Some(_) => self.time += TICK,
+        }
         self.time
     }
 }
@@ -280,5 +285,20 @@ impl DiskMonitor {
             disk_wait: self.busy.tick(progress.busy.then_some(progress.finished)),
             ..Report::default()
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn stopwatch_counts_neither_short_ticks_nor_pauses() {
+        let mut stopwatch = Stopwatch::default();
+        for (pause, ticks) in [(TICK, 0), (TICK / 5, 0), (TICK, 1), (TICK * 50, 2)] {
+            sleep(pause).await;
+            assert_eq!(stopwatch.tick(Some(7)), TICK * ticks);
+        }
+        assert_eq!(stopwatch.tick(Some(8)), Duration::ZERO);
     }
 }

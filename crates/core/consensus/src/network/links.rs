@@ -14,6 +14,7 @@ use super::{forward::ChannelPurpose, identify, identity};
 use crate::{
     handle::Consensus,
     health::{Gossip, HandOver, LinkHistory, LinkState, RareTest, Report},
+    runtime::next_tick,
     status::{Member, MemberRole},
     type_config::{LeaderId, member_id},
 };
@@ -101,7 +102,14 @@ impl Consensus {
         let (health, timing) = (self.health(), self.timing());
         loop {
             let (request, sent_at) = (self.short_test(peer.id), Instant::now());
+            let tick = next_tick(timing.link_interval());
             let response = self.send_test(peer, ChannelPurpose::ShortTests, request).await;
+            // Failed tests keep full intervals, which add up to the time after which the link is down.
+            let next_at = if response.is_some() {
+                tick
+            } else {
+                sent_at + timing.link_interval()
+            };
             let elapsed = sent_at.elapsed();
             if let Some(response) = response {
                 self.wall_clock().note_peer(peer.id.get(), response.wall_ms);
@@ -113,7 +121,7 @@ impl Consensus {
                 // A timeout that ends much too late shows a pause of this process.
                 health.with_link(peer.id, |link| link.note_failure(sent_at, timing.link_timeout()));
             }
-            sleep_until(sent_at + timing.link_interval()).await;
+            sleep_until(next_at).await;
         }
     }
 

@@ -4,10 +4,13 @@ use std::time::Duration;
 
 use futures::stream;
 use quorate_proto::peer as pb;
-use tokio::{sync::mpsc, time::sleep};
+use tokio::sync::mpsc;
 
 use super::{PeerChannels, wire};
-use crate::type_config::{MemberInfo, Vote};
+use crate::{
+    runtime::sleep_to_tick,
+    type_config::{MemberInfo, Vote},
+};
 
 // === impl PeerChannels ===
 
@@ -23,7 +26,7 @@ impl PeerChannels {
         let sending = async {
             loop {
                 let _is_full = pings.try_send(ping);
-                sleep(interval).await;
+                sleep_to_tick(interval).await;
             }
         };
         let mut client = self.ping_client(target, info);

@@ -93,6 +93,11 @@ pub(super) fn gate() -> Option<Gate> {
     with_state(|state| state.gate.clone())
 }
 
+/// Returns the start of the simulated node.
+pub(super) fn origin() -> Option<Instant> {
+    with_state(|state| state.origin)
+}
+
 /// Converts a duration on the clock of the node to a real one.
 pub(super) fn real(time: Duration) -> Duration {
     with_state(|state| state.rate.real_duration(time)).unwrap_or(time)

@@ -1,7 +1,10 @@
 //! Tests with scripted consensus.
 
 use quorate_model::{ExpiresAfter, NamespaceName, OverrideSpec, OverrideTarget};
-use tokio::{runtime::Handle, time::Instant};
+use tokio::{
+    runtime::Handle,
+    time::{Instant, sleep},
+};
 
 use super::*;
 use crate::testing::{ScriptedConsensus, applied, member};

@@ -10,10 +10,10 @@ use std::{collections::BTreeMap, time::Duration};
 
 use quorate_consensus::{
     Addresses, ChangeError, Member, MemberInfo, MemberOutcome, MembershipError, NodeReport, Role, Status, identify,
+    runtime::sleep_to_tick,
 };
 use quorate_model::{FeatureLevel, Identity, MemberAddress, MemberId, RunId};
 use quorate_state::Command;
-use tokio::time::sleep;
 
 use super::{
     Membership,
@@ -46,7 +46,7 @@ async fn run(membership: Membership) {
     let mut backoff = RETRY_BACKOFF;
     let mut last_problem = None;
     loop {
-        sleep(CHECK_INTERVAL).await;
+        sleep_to_tick(CHECK_INTERVAL).await;
         match membership.record_moves().await.and(membership.record_names().await) {
             Ok(()) => {
                 backoff.reset();

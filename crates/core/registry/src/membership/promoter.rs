@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use quorate_consensus::{MembershipChange, Role, Status, TargetRole};
+use quorate_consensus::{MembershipChange, Role, Status, TargetRole, runtime::sleep_to_tick};
 use quorate_model::limits;
 use quorate_net::Backoff;
 use quorate_state::applied_entry::LeaderCause;
@@ -44,7 +44,7 @@ async fn run(membership: Membership) {
     let mut backoff = RETRY_BACKOFF;
     let mut last_problem = None;
     loop {
-        sleep(CHECK_INTERVAL).await;
+        sleep_to_tick(CHECK_INTERVAL).await;
         match run_step(&membership).await {
             Ok(()) => {
                 backoff.reset();

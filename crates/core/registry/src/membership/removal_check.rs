@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use quorate_consensus::{Consensus, request_removal_status};
+use quorate_consensus::{Consensus, request_removal_status, runtime::sleep_to_tick};
 use quorate_model::{Identity, MemberId, limits};
 use tokio::time::sleep;
 
@@ -49,7 +49,7 @@ pub(super) fn start(membership: Membership, reader: Reader<Consensus>, tasks: &T
 
 async fn run(membership: Membership, reader: Reader<Consensus>) {
     loop {
-        sleep(CHECK_INTERVAL).await;
+        sleep_to_tick(CHECK_INTERVAL).await;
         if !membership.may_be_removed(reader.current_view().staleness) {
             continue;
         }

@@ -7,10 +7,9 @@ mod history;
 
 use std::time::Duration;
 
-use quorate_consensus::{Exchange, Problem, Role, Status, TargetRole};
+use quorate_consensus::{Exchange, Problem, Role, Status, TargetRole, runtime::sleep_to_tick};
 use quorate_model::{Counter, FeatureLevel, LogIndex};
 use quorate_state::{Command, applied_entry::ExchangeCause};
-use tokio::time::sleep;
 
 use super::{Membership, promoter::CHANGE_TIMEOUT};
 use crate::{TaskPolicy, Tasks};
@@ -61,7 +60,7 @@ impl Spares {
     async fn run(mut self) {
         let mut unchecked_zone = self.membership.consensus.node_report().zone;
         loop {
-            sleep(CHECK_INTERVAL).await;
+            sleep_to_tick(CHECK_INTERVAL).await;
             if let Some(zone) = unchecked_zone.take_if(|_| self.has_applied_log())
                 && self.membership.consensus.view().feature_level() < FeatureLevel::SPARES
             {

@@ -5,9 +5,10 @@ use std::{
     time::Duration,
 };
 
-use quorate_consensus::{Consensus, Member, MemberRequest, MemberRole, Problem, Role, TargetRole, VoterSets};
+use quorate_consensus::{
+    Consensus, Member, MemberRequest, MemberRole, Problem, Role, TargetRole, VoterSets, runtime::sleep_to_tick,
+};
 use quorate_model::{MemberId, ZoneName};
-use tokio::time::sleep;
 
 use crate::{Error, NodeStatus, TaskPolicy, Tasks, Verdict, deadline::Deadline, registry::Shared};
 
@@ -88,7 +89,7 @@ async fn log_warnings(consensus: Consensus) {
             }
             before = after;
         }
-        sleep(LOG_INTERVAL).await;
+        sleep_to_tick(LOG_INTERVAL).await;
     }
 }
 

@@ -6,7 +6,7 @@ use std::{ops::RangeInclusive, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use quorate_consensus::{Consensus, TimelineHandler, TimelineRange};
+use quorate_consensus::{Consensus, TimelineHandler, TimelineRange, runtime::sleep_to_tick};
 use quorate_model::{Counter, MemberId, Revision};
 use quorate_timeline::{Position, Store};
 use tokio::{
@@ -94,7 +94,7 @@ impl<P: Peers> Filler<P> {
     async fn run(self) {
         let (mut tried, mut delay, mut retry_at) = (None, CHECK_INTERVAL, Instant::now());
         loop {
-            sleep(CHECK_INTERVAL).await;
+            sleep_to_tick(CHECK_INTERVAL).await;
             let gaps = self.gaps();
             let Some(newest) = gaps.first().map(|gap| *gap.end()) else {
                 tried = None;

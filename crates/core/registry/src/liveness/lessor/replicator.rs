@@ -7,7 +7,7 @@ use std::{
 };
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
-use quorate_consensus::{RenewalReplication, RenewalTable, ReplicationOutcome};
+use quorate_consensus::{RenewalReplication, RenewalTable, ReplicationOutcome, runtime::sleep_to_tick};
 use quorate_model::{Leadership, LeaseId, MemberId};
 use tokio::{
     sync::watch,
@@ -103,7 +103,7 @@ pub(super) async fn run(shared: &Shared, leadership: Leadership) {
             // Without other members, this member alone is the majority.
             _ = new_renewals.changed(), if replicated.is_empty() => {}
             // Members that join or leave change the majorities.
-            () = sleep(CHECK_INTERVAL) => shared.notify_updates(),
+            () = sleep_to_tick(CHECK_INTERVAL) => shared.notify_updates(),
         }
     }
 }

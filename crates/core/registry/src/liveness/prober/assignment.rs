@@ -6,10 +6,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use quorate_consensus::{Consensus, Member, Role, Status};
+use quorate_consensus::{Consensus, Member, Role, Status, runtime::sleep_to_tick};
 use quorate_model::{Clock, LogIndex, MemberId, Term, limits};
 use quorate_state::Command;
-use tokio::time::sleep;
 
 use crate::{TaskPolicy, Tasks};
 
@@ -33,7 +32,7 @@ pub(super) fn start(own: MemberId, consensus: Consensus, clock: Arc<dyn Clock>, 
 async fn run(own: MemberId, consensus: Consensus, clock: Arc<dyn Clock>) {
     let mut leader_since: Option<(Term, Duration)> = None;
     loop {
-        sleep(UPDATE_INTERVAL).await;
+        sleep_to_tick(UPDATE_INTERVAL).await;
         let view = consensus.view();
         if consensus.leader() != Some(own) || view.probed_instance_count() == 0 {
             continue;
