@@ -215,7 +215,12 @@ impl KeyStore {
 
     /// Adds an earlier version, and drops those of its key beyond the newest `depth`.
     pub(super) fn insert_version(&mut self, version: KeyVersion, at: Revision, depth: usize) {
-        let group = self.history_group(version.key());
+        let (key, revision) = (version.key(), version.stamp().revision);
+        // Only a damaged snapshot can contain the version already.
+        if self.history.contains(key, revision) {
+            self.remove_version(key, revision);
+        }
+        let group = self.history_group(key);
         self.history_len += version.size() as u64;
         self.history_by_age
             .insert(group.clone(), age_of(&version, at), version.size());

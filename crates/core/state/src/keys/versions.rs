@@ -1,4 +1,4 @@
-//! The earlier versions of all keys, with one list for each key, so that an overwrite needs a single search.
+//! The earlier versions of all keys. Each key has one list, so an overwrite changes a single item of the map.
 
 use std::{ops::Bound, sync::Arc};
 
@@ -58,24 +58,18 @@ impl Versions {
         self.by_key.into_iter().flat_map(|(_, list)| Arc::unwrap_or_clone(list))
     }
 
-    /// Adds a version, and keeps the newest `depth` of its key, which must be positive. Returns the dropped ones.
+    /// Adds a new version, and keeps the newest `depth` of its key, which must be positive. Returns the dropped ones.
     pub(super) fn insert(&mut self, new: Replaced, depth: usize) -> Vec<Replaced> {
         self.len += 1;
-        let mut dropped = Vec::new();
         let Some(list) = self.by_key.get_mut(new.0.key()).map(Arc::make_mut) else {
             self.by_key.insert(new.0.key().clone(), Arc::new(vec![new]));
-            return dropped;
+            return Vec::new();
         };
-        match search(list, new.0.stamp().revision) {
-            // Only a damaged snapshot can contain the version already.
-            Ok(position) => dropped.push(std::mem::replace(&mut list[position], new)),
-            Err(position) => {
-                list.reserve_exact(1);
-                list.insert(position, new);
-            }
-        }
+        let (Ok(position) | Err(position)) = search(list, new.0.stamp().revision);
+        list.reserve_exact(1);
+        list.insert(position, new);
         let excess = list.len().saturating_sub(depth);
-        dropped.extend(list.drain(..excess));
+        let dropped: Vec<Replaced> = list.drain(..excess).collect();
         list.shrink_to(2 * list.len());
         self.len -= dropped.len();
         dropped
@@ -114,12 +108,11 @@ mod tests {
     }
 
     #[test]
-    fn insert_drops_duplicates_and_the_oldest_versions_without_changing_clones() {
+    fn insert_drops_the_oldest_versions_without_changing_clones() {
         let mut versions = Versions::default();
         versions.insert(version(4), 2);
         versions.insert(version(2), 2);
         let before = versions.clone();
-        assert_eq!(versions.insert(version(4), 2), [version(4)]);
         assert_eq!(versions.insert(version(6), 1), [version(2), version(4)]);
         assert_eq!(versions.remove(&key(), Revision::new(6)), Some(version(6)));
         assert_eq!(versions, Versions::default());
