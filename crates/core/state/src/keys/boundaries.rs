@@ -190,8 +190,13 @@ impl Boundaries {
     pub(super) fn locate(&self, key: &Key) -> (Bytes, usize) {
         let (path, namespace) = (key_path(key), key.namespace.as_str().as_bytes());
         let name_start = namespace.len() + 1;
-        let named_len = self.beginnings.longest_prefix(path.clone()).map(Bytes::len);
         let top_len = key.name.as_str().find('/').map(|slash| name_start + slash + 1);
+        if self.beginnings.0.is_empty() {
+            // The searches share the path, which costs another allocation.
+            let below_group = top_len.map_or(0, |len| path.len() - len);
+            return (path, below_group);
+        }
+        let named_len = self.beginnings.longest_prefix(path.clone()).map(Bytes::len);
         let below_group = named_len.or(top_len).map_or(0, |len| path.len() - len);
         let tag = (self.tags.prefixes_of(path.slice(name_start..)))
             .take_while(|name| named_len.is_none_or(|len| len < name_start + name.len()))
