@@ -9,6 +9,7 @@ mod clock;
 mod config;
 mod connector;
 mod dial;
+mod free_memory;
 mod listener;
 mod node;
 mod open_files;
@@ -35,6 +36,7 @@ pub use config::{
 };
 pub use connector::TcpConnector;
 pub use dial::TcpDial;
+pub use free_memory::request_memory_release;
 pub use listener::{BindError, BoundTcpListener, DnsSockets, Listener};
 pub use node::{Disk, Node, NodeError, Parts, Runtimes};
 pub use process::run;

@@ -26,6 +26,7 @@ use crate::{
     BindError, BoundTcpListener, Config, ConsulConfig, DataLocation, DnsSockets, EurekaConfig, Listener, SystemClock,
     TcpConnector, TcpDial,
     audit::{AuditFile, AuditThread},
+    free_memory,
     node::{Disk, Node, NodeError, Parts, Runtimes},
     open_files::OpenFiles,
     telemetry::{self, LogQueue, TraceExport},
@@ -145,6 +146,7 @@ fn start_audit(path: &Path) -> Result<(AuditLog, AuditThread), RunError> {
 fn main_runtime(threads: NonZeroUsize) -> io::Result<Runtime> {
     let mut builder = Builder::new_multi_thread();
     builder.thread_name("main").worker_threads(threads.get()).enable_all();
+    builder.on_thread_park(free_memory::release_if_requested);
     // The event interval keeps its default: a longer one changes nothing measurable.
     builder.build()
 }

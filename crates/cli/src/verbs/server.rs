@@ -38,7 +38,9 @@ fn release_free_memory() {
     drop(hint::black_box(Box::new(0_u8)));
     loop {
         thread::sleep(RELEASE_INTERVAL);
+        // This thread returns the shared free memory first, which leaves little work for the others.
         mimalloc::collect(true);
+        quorate_server::request_memory_release(|| mimalloc::collect(true));
     }
 }
 

@@ -104,6 +104,20 @@ impl Writer {
         }
     }
 
+    /// Like [`Writer::run`], but calls `on_idle` before each wait, and waits for at most `interval`.
+    pub fn run_with_idle_hook(mut self, interval: Duration, on_idle: fn()) {
+        loop {
+            match self.step() {
+                Step::Worked => {}
+                Step::Idle(timeout) => {
+                    on_idle();
+                    self.wait(Some(timeout.unwrap_or(interval).min(interval)));
+                }
+                Step::Stopped => return,
+            }
+        }
+    }
+
     /// Runs steps until the log is closed or fails. For a task, with an engine that does not block.
     pub async fn run_in_task(mut self) {
         loop {

@@ -16,7 +16,7 @@ use super::{
     NodeError,
     timeline::{self, Timeline, TimelineLocation},
 };
-use crate::{Config, DataLocation};
+use crate::{Config, DataLocation, free_memory};
 
 /// How long the last writes may take.
 const CLOSE_MAX: Duration = Duration::from_secs(3);
@@ -178,7 +178,7 @@ impl OpenDisk {
 fn start_thread(writer: Writer) -> std::io::Result<thread::JoinHandle<()>> {
     thread::Builder::new()
         .name(WRITER_THREAD.to_owned())
-        .spawn(move || writer.run())
+        .spawn(move || writer.run_with_idle_hook(free_memory::CHECK_INTERVAL, free_memory::release_if_requested))
 }
 
 #[cfg(test)]

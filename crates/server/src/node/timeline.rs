@@ -110,6 +110,8 @@ fn start_thread(name: &'static str, work: BoxFuture<'static, ()>, tasks: &Tasks)
     thread::Builder::new().name(name.to_owned()).spawn(move || {
         let runtime = Builder::new_current_thread().enable_time().build();
         let runtime = runtime.expect("a runtime without I/O needs no resources of the system");
+        // The task ends with the runtime.
+        runtime.spawn(crate::free_memory::release_periodically());
         runtime.block_on(stopping.run_until_cancelled(work));
         drop(running);
     })?;

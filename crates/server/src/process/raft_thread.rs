@@ -12,6 +12,8 @@ use tokio::{
     sync::oneshot,
 };
 
+use crate::free_memory;
+
 /// The name of the thread.
 const NAME: &str = "raft";
 
@@ -26,7 +28,10 @@ pub(super) struct RaftThread {
 
 impl RaftThread {
     pub(super) fn start() -> io::Result<Self> {
-        let runtime = Builder::new_current_thread().enable_all().build()?;
+        let runtime = Builder::new_current_thread()
+            .on_thread_park(free_memory::release_if_requested)
+            .enable_all()
+            .build()?;
         let handle = runtime.handle().clone();
         let (stop, stopped) = oneshot::channel();
         let thread = thread::Builder::new().name(NAME.to_owned()).spawn(move || {
