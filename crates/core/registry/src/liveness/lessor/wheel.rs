@@ -79,7 +79,8 @@ impl Wheel {
             let remaining = limit - taken.len();
             let slot = &mut self.slots[self.next_slot.index()];
             if slot.len() <= remaining {
-                taken.append(slot);
+                // Leases move through all slots, so that each would keep the capacity of the largest burst.
+                taken.extend(std::mem::take(slot));
                 self.next_slot = self.next_slot.plus(1);
             } else {
                 let rest = slot.len() - remaining;
@@ -118,6 +119,14 @@ mod tests {
         }
         taken.sort_unstable();
         assert_eq!(taken, (1..=10).map(LeaseId::new).collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn taken_slot_keeps_no_memory() {
+        let mut wheel = Wheel::new(0);
+        wheel.insert(LeaseId::new(7), 500);
+        assert_eq!(wheel.take(500, 9), [LeaseId::new(7)]);
+        assert_eq!(wheel.slots.iter().map(Vec::capacity).sum::<usize>(), 0);
     }
 
     proptest! {
