@@ -568,6 +568,13 @@ impl LeaseTable {
         self.membership_index = self.membership_index.max(membership_index);
     }
 
+    /// Drops the part of the renewal log before `position`.
+    pub(super) fn trim_updates(&mut self, position: u64) {
+        if let Some(updates) = &mut self.updates {
+            updates.trim(position);
+        }
+    }
+
     /// The end of the renewal log.
     pub(super) fn updates_end(&self) -> u64 {
         self.updates.as_ref().map_or(0, RenewalLog::end)

@@ -26,6 +26,20 @@ impl RenewalLog {
         self.leases.push_back(lease);
     }
 
+    /// Drops the renewals before `position`, and the memory of an earlier backlog.
+    pub(super) fn trim(&mut self, position: u64) {
+        let len = self.leases.len();
+        let count = usize::try_from(position.saturating_sub(self.start))
+            .unwrap_or(len)
+            .min(len);
+        self.leases.drain(..count);
+        self.start += count as u64;
+        // By the length before the trim, so that a steady rate needs no allocation.
+        if self.leases.capacity() > 4 * len {
+            self.leases.shrink_to(2 * len);
+        }
+    }
+
     /// The position after the last renewal.
     pub(super) fn end(&self) -> u64 {
         self.start + self.leases.len() as u64
@@ -46,6 +60,21 @@ impl RenewalLog {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn trim_keeps_positions_and_frees_memory() {
+        let mut updates = RenewalLog::default();
+        for id in 0..1_000 {
+            updates.push(LeaseId::new(id));
+        }
+        updates.trim(999);
+        updates.trim(5);
+        assert_eq!(updates.range_from(998, 9), None);
+        assert_eq!(updates.range_from(999, 9), Some((vec![LeaseId::new(999)], 1_000)));
+        assert!(updates.leases.capacity() < 100);
+        updates.trim(u64::MAX);
+        assert_eq!(updates.range_from(1_000, 9), Some((Vec::new(), 1_000)));
+    }
 
     #[test]
     fn range_contains_each_lease_once_and_is_absent_if_not_retained() {
