@@ -15,7 +15,7 @@ use crate::{Limit, Rejection, Usage, spelling};
 /// A service and its instances at one revision. Immutable and never empty.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Service {
-    key: ServiceKey,
+    key: Arc<ServiceKey>,
     instances: OrdMap<InstanceId, Arc<Instance>>,
     /// The instances that are available if no override, guard or standby copy affects the service.
     available: usize,
@@ -65,7 +65,7 @@ pub(crate) struct CatalogLimits {
 impl Service {
     fn new(key: ServiceKey) -> Self {
         Self {
-            key,
+            key: Arc::new(key),
             instances: OrdMap::new(),
             available: 0,
             serving: 0,
@@ -80,6 +80,10 @@ impl Service {
 
     /// The namespace and name of the service.
     pub fn key(&self) -> &ServiceKey {
+        &self.key
+    }
+
+    pub(crate) fn shared_key(&self) -> &Arc<ServiceKey> {
         &self.key
     }
 

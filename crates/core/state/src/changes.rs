@@ -253,7 +253,7 @@ fn lapsed_by_scope(states: [&State; 2]) -> Option<LapsedByScope> {
                     return None;
                 }
                 let scopes = state
-                    .instance(key)
+                    .instance(&key)
                     .into_iter()
                     .flat_map(|instance| scopes_of(&instance));
                 for scope in scopes.filter(|scope| !matches!(scope, GuardScope::Service(_))) {

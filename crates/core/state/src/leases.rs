@@ -17,8 +17,8 @@ use std::{ops::Bound, sync::Arc};
 
 use imbl::{OrdMap, OrdSet, ordmap::DiffItem};
 use quorate_model::{
-    Incarnation, InstanceKey, Lapse, Lease, LeaseId, LeaseKind, LogTime, Owner, RequestKey, Revision, Sequence,
-    TokenId, keys::Key, limits,
+    Incarnation, InstanceId, InstanceKey, Lapse, Lease, LeaseId, LeaseKind, LogTime, Owner, RequestKey, Revision,
+    Sequence, ServiceKey, TokenId, keys::Key, limits,
 };
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -397,9 +397,9 @@ impl Leases {
     }
 
     /// Attaches an instance to a lease.
-    pub(crate) fn attach(&mut self, id: LeaseId, key: &InstanceKey) {
+    pub(crate) fn attach(&mut self, id: LeaseId, service: &Arc<ServiceKey>, instance: &InstanceId) {
         if let Some(record) = self.get_mut(id) {
-            record.instances.insert(key);
+            record.instances.insert(service, instance);
         }
     }
 
@@ -413,7 +413,7 @@ impl Leases {
     }
 
     /// The instances of a lease, in order.
-    pub(crate) fn instances_of(&self, id: LeaseId) -> impl Iterator<Item = &InstanceKey> {
+    pub(crate) fn instances_of(&self, id: LeaseId) -> impl Iterator<Item = InstanceKey> {
         self.get(id).into_iter().flat_map(|record| record.instances.iter())
     }
 

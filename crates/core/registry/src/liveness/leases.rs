@@ -439,7 +439,7 @@ impl CallerRegistry {
         LeaseView {
             record: record.clone(),
             token: record.token(),
-            instances: state.lease_instances(id).take(instances_max).cloned().collect(),
+            instances: state.lease_instances(id).take(instances_max).collect(),
             timing: self.shared.lessor.timing(id),
         }
     }

@@ -70,7 +70,7 @@ impl LeaseRecord {
             };
             return grantor.overlaps(roles);
         }
-        self.services().all(|service| may_register(roles, &service)) || self.may_be_used_by_creator(roles)
+        self.instances.services().all(|service| may_register(roles, &service)) || self.may_be_used_by_creator(roles)
     }
 
     fn may_be_used_by_creator(&self, roles: &[Role]) -> bool {
@@ -78,18 +78,14 @@ impl LeaseRecord {
         self.team().is_some_and(|team| team.is_covered_by(roles))
             && match self.grantor() {
                 Some(grantor) => {
-                    grantor.overlaps(roles) && self.services().filter(|it| grantor.matches(it)).all(is_allowed)
+                    grantor.overlaps(roles)
+                        && self
+                            .instances
+                            .services()
+                            .filter(|it| grantor.matches(it))
+                            .all(is_allowed)
                 }
-                None => self.services().any(is_allowed),
+                None => self.instances.services().any(is_allowed),
             }
-    }
-
-    /// Each service once: the instances are in order.
-    fn services(&self) -> impl Iterator<Item = ServiceKey> {
-        let mut last = None;
-        self.instances.iter().filter_map(move |key| {
-            let service = (&key.namespace, &key.service);
-            (last.replace(service) != Some(service)).then(|| key.service_key())
-        })
     }
 }

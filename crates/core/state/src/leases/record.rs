@@ -352,7 +352,7 @@ mod tests {
     #[test]
     fn lease_and_instance_stay_in_their_size_classes() {
         let counters = 2 * size_of::<usize>();
-        for (size, class) in [(size_of::<LeaseRecord>(), 160), (size_of::<Instance>(), 224)] {
+        for (size, class) in [(size_of::<LeaseRecord>(), 128), (size_of::<Instance>(), 224)] {
             assert!(counters + size <= class, "{size} bytes in an Arc exceed {class}");
         }
     }

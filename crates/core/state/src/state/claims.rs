@@ -174,7 +174,7 @@ impl State {
         if !record.holds_copies() {
             return;
         }
-        let copy = self.lease_instances(id).next().and_then(|key| self.instance(key));
+        let copy = self.lease_instances(id).next().and_then(|key| self.instance(&key));
         let claim = copy.and_then(|it| self.claim(&(it.key().namespace.clone(), it.origin()?.name.clone())));
         let lapsed = record.lapsed().filter(|_| claim.is_some_and(|it| !it.keeps_suspect));
         let demotion = lapsed.map(|it| Demotion::Due(it.lapse.at.plus_ms(DEMOTE_AFTER_MS)));

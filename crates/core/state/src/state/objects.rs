@@ -249,8 +249,10 @@ impl State {
         if old == new {
             return;
         }
-        if let (Some(lease), Some(after)) = (new, after) {
-            self.leases.attach(lease, after.key());
+        if let (Some(lease), Some(after)) = (new, after)
+            && let Some(service) = self.catalog.service(&after.key().service_key())
+        {
+            self.leases.attach(lease, service.shared_key(), &after.key().id);
         }
         if let (Some(lease), Some(before)) = (old, before)
             && self.leases.detach(lease, before.key())
@@ -384,7 +386,7 @@ impl State {
 
     /// Removes a lease and its instances.
     pub(crate) fn end_lease(&mut self, id: LeaseId) -> Vec<Event> {
-        let keys: Vec<InstanceKey> = self.leases.instances_of(id).cloned().collect();
+        let keys: Vec<InstanceKey> = self.leases.instances_of(id).collect();
         let events = keys.iter().filter_map(|key| self.remove(key)).collect();
         self.remove_lease(id);
         events
@@ -398,7 +400,7 @@ impl State {
     /// The instances of a lease.
     pub(crate) fn instances_of(&self, id: LeaseId) -> Vec<Arc<Instance>> {
         let keys = self.leases.instances_of(id);
-        keys.filter_map(|key| self.catalog.instance(key).cloned()).collect()
+        keys.filter_map(|key| self.catalog.instance(&key).cloned()).collect()
     }
 
     /// The instances of a lease that guards count and keep.

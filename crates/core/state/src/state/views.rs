@@ -179,7 +179,7 @@ impl State {
     }
 
     /// The instances of a lease, in order.
-    pub fn lease_instances(&self, id: LeaseId) -> impl Iterator<Item = &InstanceKey> {
+    pub fn lease_instances(&self, id: LeaseId) -> impl Iterator<Item = InstanceKey> {
         self.leases.instances_of(id)
     }
 

@@ -102,7 +102,7 @@ fn check_liveness(state: &State) {
         for instance in service.instances() {
             let lapsed = instance.lease().map(|id| {
                 let record = state.lease(id).expect("a lease exists as long as its instances");
-                assert!(state.lease_instances(id).any(|key| key == instance.key()));
+                assert!(state.lease_instances(id).any(|key| key == *instance.key()));
                 record.lapsed().map(|lapsed| lapsed.lapse)
             });
             assert_eq!(lapsed.flatten().as_ref(), instance.lapse());

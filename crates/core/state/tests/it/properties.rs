@@ -403,7 +403,8 @@ fn check_lease_views(state: &State, naive: &Naive) {
         let retained = naive.instances.iter().filter(|instance| instance.lease == Some(id));
         let mut keys: Vec<_> = retained.map(|instance| &instance.key).collect();
         keys.sort();
-        assert_eq!(state.lease_instances(id).collect::<Vec<_>>(), keys);
+        let attached: Vec<_> = state.lease_instances(id).collect();
+        assert_eq!(attached.iter().collect::<Vec<_>>(), keys);
         assert_eq!(found.instance_count(), keys.len());
     }
 }
