@@ -39,9 +39,18 @@ const BATCH_DELAY: Duration = Duration::from_millis(2);
 /// With this number of renewals, a message is sent at once: its cost is small for each of them.
 const BATCH_RENEWALS: u64 = 32;
 
-/// The position in the renewal log up to which each member has stored renewals.
+/// The progress of each member in the renewal log.
 #[derive(Debug, Default)]
-struct MemberPositions(Mutex<BTreeMap<MemberId, u64>>);
+struct MemberPositions(Mutex<BTreeMap<MemberId, MemberPosition>>);
+
+#[derive(Debug, Default)]
+struct MemberPosition {
+    /// The member has stored the renewals before this position.
+    stored: u64,
+    /// Its current sequence of messages reads nothing before this position. It advances with each attempt, so an
+    /// unreachable member retains no renewals.
+    sequence_start: u64,
+}
 
 /// The sequence of messages to one member.
 struct MemberStream<'a> {
@@ -94,6 +103,8 @@ pub(super) async fn run(shared: &Shared, leadership: Leadership) {
             streams.push(replicate_to(shared, &positions, leadership, *id));
         }
         replicated.extend(others);
+        let needed = positions.first_needed();
+        shared.table().trim_updates(needed);
         shared.update_majority_position(&positions, leadership);
         tokio::select! {
             biased;
@@ -145,6 +156,8 @@ impl MemberStream<'_> {
         loop {
             let is_complete = *complete.borrow_and_update() == Some(self.leadership);
             let mut from = self.shared.table().updates_end();
+            // The same task trims the log, so it cannot pass `from` in between.
+            self.positions.start_sequence(self.member, from);
             if is_complete {
                 self.send_table().await?;
             } else {
@@ -288,7 +301,19 @@ impl MemberPositions {
     fn record(&self, member: MemberId, position: u64) {
         let mut positions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let current = positions.entry(member).or_default();
-        *current = (*current).max(position);
+        current.stored = current.stored.max(position);
+    }
+
+    fn start_sequence(&self, member: MemberId, position: u64) {
+        let mut positions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        positions.entry(member).or_default().sequence_start = position;
+    }
+
+    /// The first position that may still be sent to a member.
+    fn first_needed(&self) -> u64 {
+        let positions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let needed = positions.values().map(|it| it.stored.max(it.sequence_start));
+        needed.min().unwrap_or(u64::MAX)
     }
 
     fn remove(&self, member: MemberId) {
@@ -297,7 +322,7 @@ impl MemberPositions {
 
     fn get(&self, member: MemberId) -> u64 {
         let positions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        positions.get(&member).copied().unwrap_or(0)
+        positions.get(&member).map_or(0, |it| it.stored)
     }
 }
 
@@ -321,5 +346,20 @@ impl Shared {
             }
             has_advanced
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn new_sequence_releases_renewals_without_acknowledging_them() {
+        let (positions, member) = (MemberPositions::default(), MemberId::FIRST);
+        assert_eq!(positions.first_needed(), u64::MAX);
+        positions.record(member, 3);
+        assert_eq!(positions.first_needed(), 3);
+        positions.start_sequence(member, 8);
+        assert_eq!((positions.first_needed(), positions.get(member)), (8, 3));
     }
 }
