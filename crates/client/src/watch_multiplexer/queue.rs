@@ -15,6 +15,10 @@ use crate::{Error, WatchEvent};
 /// further events are discarded, and the watch resumes from the last queued event later.
 const WAITING_MAX: usize = 16_384;
 
+/// One of this many acknowledgements is sent without a request. A member sends a progress marker only after all pending
+/// changes, so a watcher that stays behind receives none.
+const DEFERRALS_MAX: usize = 16;
+
 /// The queue between the task and a watcher.
 #[derive(Debug, Default)]
 pub(crate) struct EventQueue(Mutex<State>);
@@ -33,6 +37,8 @@ struct State {
     reported: Option<AckPosition>,
     /// A newer applied position, which the member has not requested yet.
     deferred: Option<AckPosition>,
+    /// The deferred acknowledgements since the last request or report.
+    deferrals: usize,
     /// The position of the last progress marker or reset. A propagation barrier may wait for any revision up to it.
     requested: Option<AckPosition>,
     /// Whether the task was notified and has not checked the queue yet.
@@ -134,7 +140,8 @@ impl EventQueue {
     /// Like [`Self::acknowledge`], but defers the acknowledgement until the member requests one.
     pub(crate) fn acknowledge_on_request(&self, position: AckPosition) -> bool {
         let mut state = self.state();
-        if state.is_requested() {
+        state.deferrals += 1;
+        if state.is_requested() || state.deferrals >= DEFERRALS_MAX {
             return state.report(position);
         }
         state.deferred = (state.reported != Some(position)).then_some(position);
@@ -146,6 +153,7 @@ impl EventQueue {
     pub(super) fn request_acknowledgement(&self, at: AckPosition) -> Option<AckPosition> {
         let mut state = self.state();
         state.requested = Some(at);
+        state.deferrals = 0;
         let deferred = state.deferred.take().filter(|deferred| at.covers(*deferred))?;
         state.reported = Some(deferred);
         Some(deferred)
@@ -175,6 +183,7 @@ impl State {
     /// Passes a position to the task. Returns whether the task has to be notified.
     fn report(&mut self, position: AckPosition) -> bool {
         (self.acknowledged, self.reported, self.deferred) = (Some(position), Some(position), None);
+        self.deferrals = 0;
         self.request_check()
     }
 

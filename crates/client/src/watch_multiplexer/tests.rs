@@ -211,6 +211,18 @@ async fn automatic_acknowledgement_waits_for_a_marker_with_a_new_revision() {
 }
 
 #[tokio::test]
+async fn long_series_of_changes_is_acknowledged_without_a_marker() {
+    let (_members, member, _client, mut watcher) = one_member().await;
+    let changes = (6..=22).map(|revision| Told::Batch(batch(revision, vec![put(&instance("a"))])));
+    for message in std::iter::once(Told::Reset(reset(5, &[]))).chain(changes) {
+        member.watches.send(1, message).await;
+        next(&mut watcher).await;
+    }
+    let messages = describe(&member.watches.wait_for_messages(1, 4).await);
+    assert_eq!(messages[2..], ["acknowledge 1 5", "acknowledge 1 21"]);
+}
+
+#[tokio::test]
 async fn manual_acknowledgement_disables_the_automatic_one() {
     let mut members = MockMembers::default();
     let (address, member) = members.start(&[]);

@@ -7,7 +7,7 @@ use rustls::{
     client::{danger::HandshakeSignatureValid, verify_server_name},
     pki_types::{CertificateDer, UnixTime},
     server::{
-        ParsedCertificate, WebPkiClientVerifier,
+        ParsedCertificate, StoresServerSessions, WebPkiClientVerifier,
         danger::{ClientCertVerified, ClientCertVerifier},
     },
     version,
@@ -47,6 +47,11 @@ pub enum ClientCertificates<'a> {
 #[derive(Debug)]
 struct PeerVerifier(Arc<dyn ClientCertVerifier>);
 
+/// Issues session tickets, but resumes no session. Resumption verifies no certificate and issues new tickets, so an
+/// expired certificate would stay usable. [`wait_until_accepted`](crate::wait_until_accepted) needs the tickets.
+#[derive(Debug)]
+struct NoResumption;
+
 /// The settings of a listener. They negotiate `h2`, and `http/1.1` with clients.
 pub fn server_config(identity: &Identity, clients: ClientCertificates<'_>) -> Result<Arc<ServerConfig>, TlsError> {
     const BOTH: &[&SupportedProtocolVersion] = &[&version::TLS13, &version::TLS12];
@@ -56,6 +61,9 @@ pub fn server_config(identity: &Identity, clients: ClientCertificates<'_>) -> Re
         .with_protocol_versions(if is_peer { NEWEST } else { BOTH })?
         .with_client_cert_verifier(verifier(clients)?);
     let mut config = config.with_single_cert(identity.chain.clone(), identity.key.clone_key())?;
+    if !matches!(clients, ClientCertificates::Ignored) {
+        config.session_storage = Arc::new(NoResumption);
+    }
     config.alpn_protocols = if is_peer {
         vec![b"h2".to_vec()]
     } else {
@@ -99,6 +107,26 @@ impl FromStr for TlsMode {
 impl fmt::Display for TlsMode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(self.as_str())
+    }
+}
+
+// === impl NoResumption ===
+
+impl StoresServerSessions for NoResumption {
+    fn put(&self, _key: Vec<u8>, _value: Vec<u8>) -> bool {
+        true
+    }
+
+    fn get(&self, _key: &[u8]) -> Option<Vec<u8>> {
+        None
+    }
+
+    fn take(&self, _key: &[u8]) -> Option<Vec<u8>> {
+        None
+    }
+
+    fn can_cache(&self) -> bool {
+        false
     }
 }
 

@@ -262,3 +262,26 @@ fn clients_prefer_the_suite_with_sha_256_and_offer_all_others() {
     assert_eq!(suites[0].suite(), CipherSuite::TLS13_AES_128_GCM_SHA256);
     assert_eq!(suites.len(), ring::default_provider().cipher_suites.len());
 }
+
+#[tokio::test]
+async fn listener_that_verifies_certificates_resumes_no_session() {
+    use rustls::HandshakeKind::{Full, Resumed};
+    let authority = Authority::new("peers");
+    let trusted = roots(&authority);
+    for (certificates, second) in [
+        (ClientCertificates::Peer(&trusted), Full),
+        (ClientCertificates::Optional(&trusted), Full),
+        (ClientCertificates::Ignored, Resumed),
+    ] {
+        let server = server_config(&identity(&authority.peer()), certificates).unwrap();
+        let client = peer_client(&authority, &authority.peer());
+        for expected in [Full, second] {
+            let (near, far) = duplex(BUFFER_LEN);
+            let dial = connect(near, Arc::clone(&client), peer_server_name());
+            let (accepted, connected) = tokio::join!(accept(far, Arc::clone(&server)), dial);
+            let (_open, mut stream) = (accepted.unwrap(), connected.unwrap());
+            wait_until_accepted(&mut stream).await.unwrap();
+            assert_eq!(stream.0.get_ref().1.handshake_kind(), Some(expected));
+        }
+    }
+}

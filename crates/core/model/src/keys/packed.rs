@@ -4,11 +4,15 @@ use std::{fmt, num::NonZeroU64, sync::Arc};
 
 use bytes::{Buf as _, Bytes};
 
-use super::{Author, Comment, Key, KeyEntry, KeyHolder, KeyScope, Stamp, Value};
+use super::{Author, Comment, Key, KeyEntry, KeyHolder, KeyName, KeyScope, Stamp, Value};
 use crate::{Incarnation, InvalidValue, LeaseId, NamespaceName, Revision, TokenId};
 
 /// Values of this length and more are shared instead of copied, so that a rollback copies 10 MiB at most.
 const SHARED_LEN_MIN: usize = 1 << 10;
+
+/// The same for the name and the comment together. Unpacking copies and validates inline texts, and a rollback unpacks
+/// each key that it examines.
+const SHARED_TEXT_LEN_MIN: usize = 256;
 
 /// The length of the namespace in one byte, that of the name in two, and a bit for each number that is not 0.
 const HEADER_LEN: usize = 5;
@@ -24,17 +28,26 @@ const IS_HELD: u64 = 1 << 4;
 const IS_EPHEMERAL: u64 = 1 << 5;
 const NEVER_ENDS: u64 = 1 << 6;
 
-/// A [`KeyEntry`] in one allocation, unless its value is long. Cheap to clone.
+/// A [`KeyEntry`] in one allocation, unless its value or its texts are long. Cheap to clone.
 ///
 /// The bytes are the header, the namespace unless it is the default, the name, the numbers that are not 0, the comment,
-/// and a short value. They exist only in memory, so the layout may change.
+/// and the value. They exist only in memory, so the layout may change.
 #[derive(Clone, PartialEq, Eq)]
 pub struct PackedEntry(Storage);
 
 #[derive(Clone, PartialEq, Eq)]
 enum Storage {
     Inline(Arc<[u8]>),
-    Split(Arc<(Box<[u8]>, Value)>),
+    Split(Arc<SplitEntry>),
+}
+
+#[derive(PartialEq, Eq)]
+struct SplitEntry {
+    /// Without the following fields.
+    bytes: Box<[u8]>,
+    name: KeyName,
+    comment: Comment,
+    value: Value,
 }
 
 /// The numbers of an entry in their order.
@@ -78,7 +91,8 @@ impl PackedEntry {
             NamespaceName::DEFAULT => "",
             other => other,
         };
-        let is_inline = entry.value.len() < SHARED_LEN_MIN;
+        let is_inline = entry.value.len() < SHARED_LEN_MIN && name.len() + comment.len() < SHARED_TEXT_LEN_MIN;
+        let (name, comment) = if is_inline { (name, comment) } else { ("", "") };
         let value: &[u8] = if is_inline { &entry.value[..] } else { &[] };
         let content_len = namespace.len() + name.len() + comment.len() + value.len();
         let mut bytes = Vec::with_capacity(HEADER_LEN + FIELDS * NUMBER_LEN_MAX + content_len);
@@ -93,7 +107,12 @@ impl PackedEntry {
         Self(if is_inline {
             Storage::Inline(bytes.into())
         } else {
-            Storage::Split(Arc::new((bytes.as_slice().into(), entry.value.clone())))
+            Storage::Split(Arc::new(SplitEntry {
+                bytes: bytes.as_slice().into(),
+                name: entry.key.name.clone(),
+                comment: entry.stamp.comment.clone(),
+                value: entry.value.clone(),
+            }))
         })
     }
 
@@ -121,7 +140,10 @@ impl PackedEntry {
                 revision: Revision::new(numbers.get(Field::Revision)),
                 at_ms: numbers.has(HAS_TIME).then_some(numbers.get(Field::Time)),
                 author,
-                comment: valid(Comment::try_from(text(comment))),
+                comment: match &self.0 {
+                    Storage::Inline(_) => valid(Comment::try_from(text(comment))),
+                    Storage::Split(split) => split.comment.clone(),
+                },
             },
         })
     }
@@ -135,7 +157,10 @@ impl PackedEntry {
         } else {
             &bytes[HEADER_LEN..start]
         };
-        (namespace, &bytes[start..end])
+        match &self.0 {
+            Storage::Inline(_) => (namespace, &bytes[start..end]),
+            Storage::Split(split) => (namespace, split.name.as_str().as_bytes()),
+        }
     }
 
     /// The namespace of the key.
@@ -145,12 +170,19 @@ impl PackedEntry {
 
     /// The name of the key.
     pub fn name(&self) -> &str {
-        text(self.sort_key().1)
+        match &self.0 {
+            Storage::Inline(_) => text(self.sort_key().1),
+            Storage::Split(split) => split.name.as_str(),
+        }
     }
 
     /// A copy of the key.
     pub fn key(&self) -> Key {
-        Key::new(valid(self.namespace().parse()), valid(self.name().parse()))
+        let name: KeyName = match &self.0 {
+            Storage::Inline(_) => valid(self.name().parse()),
+            Storage::Split(split) => split.name.clone(),
+        };
+        Key::new(valid(self.namespace().parse()), name)
     }
 
     /// See [`KeyScope::contains`].
@@ -213,7 +245,7 @@ impl PackedEntry {
     fn bytes(&self) -> &[u8] {
         match &self.0 {
             Storage::Inline(bytes) => bytes,
-            Storage::Split(split) => &split.0,
+            Storage::Split(split) => &split.bytes,
         }
     }
 
@@ -229,10 +261,9 @@ impl PackedEntry {
         let bytes = self.bytes();
         let (numbers, rest) = Numbers::read(u16::from_le_bytes([bytes[3], bytes[4]]), &bytes[self.name_bounds().1..]);
         let comment_len = usize::try_from(numbers.get(Field::CommentLen)).expect("it was a length");
-        let (comment, inline) = rest.split_at(comment_len);
         match &self.0 {
-            Storage::Inline(_) => (numbers, comment, inline),
-            Storage::Split(split) => (numbers, comment, &split.1[..]),
+            Storage::Inline(_) => (numbers, &rest[..comment_len], &rest[comment_len..]),
+            Storage::Split(split) => (numbers, split.comment.as_str().as_bytes(), &split.value[..]),
         }
     }
 
@@ -243,7 +274,7 @@ impl PackedEntry {
                 value.advance(bytes.len() - value_len);
                 valid(Value::new(value))
             }
-            Storage::Split(split) => split.1.clone(),
+            Storage::Split(split) => split.value.clone(),
         }
     }
 }
@@ -371,11 +402,23 @@ mod tests {
     }
 
     #[test]
+    fn long_texts_are_not_copied() {
+        let text = "x".repeat(SHARED_TEXT_LEN_MIN / 2);
+        let mut entry = entry("a", &text, 1);
+        entry.stamp.comment = text.parse().unwrap();
+        let packed = PackedEntry::new(&entry, Revision::ZERO, false);
+        let addresses = |it: &KeyEntry| (it.key.name.as_str().as_ptr(), it.stamp.comment.as_str().as_ptr());
+        assert_eq!(addresses(&packed.unpack()), addresses(&entry));
+        assert_eq!(packed.sort_key().1, text.as_bytes());
+    }
+
+    #[test]
     fn all_fields_survive_packing() {
         for (case, number) in (0..96_usize).flat_map(|case| [0, 127, 128, u64::MAX].map(|number| (case, number))) {
             let is = |bit: usize| case & (1 << bit) != 0;
             let value_len = [0, SHARED_LEN_MIN - 1, SHARED_LEN_MIN][case % 3];
-            let mut entry = entry(&"n".repeat(NAME_LEN_MAX), &"ä".repeat(KEY_LEN_MAX / 2), value_len);
+            let name = "ä".repeat(if case % 5 == 0 { KEY_LEN_MAX / 2 } else { 100 });
+            let mut entry = entry(&"n".repeat(NAME_LEN_MAX), &name, value_len);
             let token = Author::Token(TokenId::from_random(number));
             let author = [None, Some(token), Some(Author::Administrator)][case / 32];
             let (at_ms, since) = (is(0).then_some(number), Revision::new(number ^ 1));

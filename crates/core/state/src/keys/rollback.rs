@@ -60,6 +60,10 @@ impl KeyStore {
         if current.is_some_and(|entry| entry.holder.is_some()) {
             return Ok(Undo::Skip);
         }
+        // Saves a look-up for most keys. A planned entry always has a later revision.
+        if current.is_some_and(|entry| entry.revision() <= to) {
+            return Ok(Undo::Keep);
+        }
         let (PastVersion::Known(wanted) | PastVersion::Held(wanted)) = self.get_at(key, to) else {
             if scope.range.is_prefix() && self.may_skip(key, to) {
                 return Ok(Undo::Skip);
