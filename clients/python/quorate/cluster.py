@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import logging
+import random
 import string
 import time
 from collections.abc import Iterable, Iterator
@@ -29,6 +30,9 @@ logger = logging.getLogger("quorate")
 _CATALOG_REJECTIONS = ("NOT_FOUND", "ALREADY_EXISTS", "STALE_GENERATION")
 # The rejections of a DELETE that finds nothing. The object is gone, whichever attempt removed it.
 _ABSENT = ("NOT_FOUND", "LEASE_NOT_FOUND")
+# The seconds until the first move to a random member, and the fewest between further moves.
+_FIRST_MOVE_AFTER = 30.0
+_MOVE_INTERVAL = 600.0
 
 
 class Cluster:
@@ -49,6 +53,7 @@ class Cluster:
         self._failures: dict[Member, tuple[bool, float]] = {}
         self._comparisons: dict[Member, Comparison] = {}
         self._seen: tuple[int, int] | None = None
+        self._move_at = time.monotonic() + _FIRST_MOVE_AFTER
 
     def members(self) -> list[Member]:
         """Returns the given and the discovered members. Those that failed follow, and those that timed out are last."""
@@ -84,6 +89,25 @@ class Cluster:
             comparison.start(member, header, others, self._request_header, prefer)
         comparison.wait(timeout)
         return comparison
+
+    def rebalance(self, header: Header) -> None:
+        """Prefers a random member from time to time, if it is current and in the cluster that has sent `header`.
+
+        Otherwise all clients with the same endpoints would use one member, and fail over to the same next one.
+        """
+        if time.monotonic() < self._move_at:
+            return
+        # Programs may give the shared generator the same seed on all hosts.
+        generator = random.SystemRandom()
+        self._move_at = time.monotonic() + _MOVE_INTERVAL * generator.uniform(1, 2)
+
+        def move(member: Member) -> None:
+            found = self._request_header(member)
+            if found and freshness.is_current(found) and found.get("clusterId") == header.get("clusterId"):
+                self._failures[member] = False, -time.monotonic()
+                self._connections.close_idle_except(member)
+
+        freshness.start_thread(move, generator.choice(self.members()))
 
     def _request_header(self, member: Member) -> Header | None:
         try:

@@ -112,6 +112,13 @@ class Connections:
                     # The method of a TLS socket would discard the session while another thread uses it.
                     socket.socket.shutdown(sock, socket.SHUT_RDWR)
 
+    def close_idle_except(self, kept: Member) -> None:
+        """Closes the idle connections to all other members."""
+        for member, idle in self._idle.copy().items():
+            with contextlib.suppress(IndexError):  # Another thread took the last one.
+                while idle and member != kept:
+                    idle.pop().close()
+
     def close_inherited(self) -> None:
         """Closes the connections of the parent process in a forked child."""
         for sock in list(self._sockets):

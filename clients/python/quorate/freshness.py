@@ -80,7 +80,7 @@ class Comparison:
         def compare(best: Header) -> None:
             asked = others[:_OTHERS_MAX]
             for other in asked:
-                _start_thread(ask, other)
+                start_thread(ask, other)
             for _ in asked:
                 other, found = responses.get(timeout=INTERVAL)
                 if found and _is_fresher(found, best):
@@ -98,10 +98,10 @@ class Comparison:
                     compare(own)
             self._ended.set()
 
-        _start_thread(run)
+        start_thread(run)
 
 
-def _start_thread(target: Callable[..., None], *arguments: object) -> None:
+def start_thread(target: Callable[..., None], *arguments: object) -> None:
     # Python starts no thread while it exits. The stale response then stands.
     with contextlib.suppress(RuntimeError):
         threading.Thread(target=target, args=arguments, name="quorate freshness", daemon=True).start()

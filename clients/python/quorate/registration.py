@@ -297,6 +297,7 @@ class Registration:
         response = self._cluster.request(
             "POST", "/v1/leases/renew", body=leases, timeout=self._ttl / 2, repeatable=True
         )
+        self._cluster.rebalance(response["header"])
         renewed = response["renewed"][0]
         # A member of version 0.2.0 may call a lease live that was removed right after its grant. Such a lease has no TTL.
         if renewed["state"] != "unknown" and renewed.get("ttlMs") != 0:

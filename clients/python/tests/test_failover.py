@@ -4,6 +4,7 @@ import threading
 import socket
 import time
 import unittest
+from unittest import mock
 
 from support import CLOSE, SILENCE, Call, TestCase, error, instance, unused_address
 
@@ -27,6 +28,17 @@ class FailOver(TestCase):
         registry.resolve("web")
         registry.resolve("web")
         self.assertEqual((len(first.calls), len(second.calls)), (1, 2), "a failed member must be tried last")
+
+    def test_rebalancing_spreads_clients_over_the_current_members(self) -> None:
+        members = [self.member(resolved), self.member(resolved), self.member({"header": {"stalenessMs": 60_000}})]
+        chosen = set()
+        with mock.patch("quorate.freshness.start_thread", lambda target, member: target(member)):
+            for _ in range(60):
+                cluster = Quorate([member.address for member in members])._cluster
+                cluster._move_at = 0
+                cluster.rebalance({})
+                chosen.add(str(cluster.members()[0]))
+        self.assertEqual(chosen, {member.address for member in members[:2]})
 
     def test_silent_member_does_not_use_up_the_timeout(self) -> None:
         first, second = self.member(SILENCE), self.member(resolved)

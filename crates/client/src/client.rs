@@ -195,6 +195,12 @@ impl Client {
         self.rpc.reconnect();
     }
 
+    /// For the agent, which has no stream. Keeps the requests of all clones on one connection to a random member.
+    #[doc(hidden)]
+    pub async fn balance_without_end(self) {
+        Box::pin(self.rpc.balance_without_end()).await;
+    }
+
     /// Returns a client without a propagation barrier, a condition and force.
     pub(crate) fn without_write_options(&self) -> Self {
         Self {

@@ -58,6 +58,8 @@ class Rewrite(unittest.TestCase):
 
     def test_lapse_in_a_single_round_is_reported(self) -> None:
         results = results_of(bench.FLEET)
+        results.figures["fleet, start-retries"] = {"quorate": [0, 0, 0], "etcd": [0, 9, 0]}
+        self.assertIn("| start: retries in all rounds | 0 | 9 | - |", bench.SEPARATE["fleet"].render(results))
         results.figures["fleet, restart-lapses"] = {"quorate": [0, 7, 0], "etcd": [1, 1, 1]}
         self.assertIn("| restart: false lapses in all rounds | 7 | 3 | - |", bench.SEPARATE["fleet"].render(results))
 

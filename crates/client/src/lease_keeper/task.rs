@@ -43,6 +43,10 @@ pub(super) struct Task {
     /// When the stream may move to the member of the watches. Set when it is first found apart from them.
     stays_until: Option<Instant>,
     stay_backoff: Backoff,
+    /// When a stream without watches moves to a random member. Set by the first renewal.
+    move_at: Option<Instant>,
+    /// Checks that member, concurrently with renewals.
+    moving: JoinSet<Option<Arc<MemberChannel>>>,
     /// Frames without a response, by number.
     pending: BTreeMap<u64, PendingFrame>,
     last_frame: u64,
@@ -78,6 +82,8 @@ impl Task {
             idle_member: None,
             stays_until: None,
             stay_backoff: STAY_BACKOFF,
+            move_at: None,
+            moving: JoinSet::new(),
             pending: BTreeMap::new(),
             last_frame: 0,
             tried: Vec::new(),
@@ -231,6 +237,9 @@ impl Task {
         let Some(other) = self.rpc.join_other_streams(member) else {
             self.stays_until = None;
             self.stay_backoff.reset();
+            if member.streams() == 1 && self.pending.is_empty() {
+                self.rebalance();
+            }
             return;
         };
         let now = Instant::now();
@@ -239,6 +248,18 @@ impl Task {
             .get_or_insert_with(|| now + self.rpc.retry_delay(&mut self.stay_backoff));
         if until <= now && self.pending.is_empty() {
             (self.stream, self.idle_member, self.stays_until) = (None, Some(other), None);
+        }
+    }
+
+    /// Moves to a random member from time to time, as watches do.
+    fn rebalance(&mut self) {
+        if let Some(Ok(Some(other))) = self.moving.try_join_next() {
+            (self.stream, self.idle_member) = (None, Some(other));
+        }
+        if *self.move_at.get_or_insert_with(|| self.rpc.next_move()) <= Instant::now() {
+            let rpc = Arc::clone(&self.rpc);
+            self.moving.spawn(async move { rpc.move_calls().await });
+            self.move_at = None;
         }
     }
 
@@ -315,5 +336,33 @@ async fn sleep_until_wake(wake: Option<Instant>) {
     match wake {
         Some(wake) => sleep_until(wake).await,
         None => pending().await,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::{sleep, timeout};
+
+    use super::*;
+    use crate::{Client, testing::MockMembers};
+
+    #[tokio::test]
+    async fn renewals_move_when_due_to_a_member_that_has_responded() {
+        let mut members = MockMembers::default();
+        let (address, member) = members.start(&[]);
+        let client = Client::builder().endpoints([address]).build().unwrap();
+        let (_sender, commands) = mpsc::unbounded_channel();
+        let mut task = Task::new(Arc::clone(&client.rpc), commands, Denial::default());
+        task.rebalance();
+        assert!(task.moving.is_empty(), "the move is not due");
+        task.move_at = Some(Instant::now());
+        let moved = async {
+            while task.idle_member.is_none() {
+                task.rebalance();
+                sleep(Duration::from_millis(1)).await;
+            }
+        };
+        timeout(Duration::from_secs(20), moved).await.unwrap();
+        assert_eq!(member.request_count(), 1);
     }
 }

@@ -9,9 +9,9 @@ use std::{
 };
 
 use quorate_model::MemberAddress;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
-use super::{MemberChannel, RequestKind, RpcClient};
+use super::{MemberChannel, RequestKind, RpcClient, freshness::is_current};
 
 /// A client is busy if it keeps writing more often than once in this interval.
 const WRITE_INTERVAL: Duration = Duration::from_secs(1);
@@ -21,6 +21,15 @@ const BURST_MAX: u32 = 8;
 
 /// The time without requests after which a further connection is closed, and the interval of that check.
 const IDLE_MAX: Duration = Duration::from_secs(10);
+
+/// The time after which the calls of a client without streams first move. Short-lived clients keep their endpoint.
+const FIRST_MOVE_AFTER: Duration = Duration::from_secs(30);
+
+/// The shortest time between further moves, as for watches. Without them, a restarted member would get no clients.
+const MOVE_INTERVAL: Duration = Duration::from_secs(600);
+
+/// The time that a member has to connect and to respond before a move.
+const MOVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The member for the streams of a client, and its rate of writes.
 #[derive(Debug, Default)]
@@ -96,6 +105,49 @@ impl RpcClient {
         for channel in channels.into_iter().chain(self.spare_channels()) {
             channel.disconnect_if_idle(IDLE_MAX);
         }
+    }
+
+    /// Keeps the calls of a client without streams on one connection to a random member.
+    pub(crate) async fn balance_without_end(&self) {
+        let mut move_at = Instant::now() + FIRST_MOVE_AFTER;
+        loop {
+            sleep(self.up_to_twice(IDLE_MAX)).await;
+            self.disconnect_further_members();
+            if move_at <= Instant::now() {
+                self.move_calls().await;
+                move_at = self.next_move();
+            }
+        }
+    }
+
+    /// Returns the time of the next move to a random member.
+    pub(crate) fn next_move(&self) -> Instant {
+        Instant::now() + self.up_to_twice(MOVE_INTERVAL)
+    }
+
+    /// Prefers a random member, and returns it. It has to prove to be current first, so that no renewal waits for an
+    /// address that this client cannot reach.
+    pub(crate) async fn move_calls(&self) -> Option<Arc<MemberChannel>> {
+        let members = self.members.by_preference(false);
+        let member = members.into_iter().max_by_key(|_| self.random())?;
+        let header = member.request_header(MOVE_TIMEOUT).await.ok().flatten()?;
+        if !is_current(header.staleness_ms) || self.members.check_cluster(&member, header.cluster_id).is_err() {
+            return None;
+        }
+        self.members.prefer(&member);
+        self.affinity().stream_member = Some(member.address().clone());
+        Some(member)
+    }
+
+    fn disconnect_further_members(&self) {
+        let further = self.members.by_preference(false).into_iter().skip(1);
+        for channel in further.chain(self.spare_channels()) {
+            channel.disconnect_if_idle(IDLE_MAX);
+        }
+    }
+
+    fn up_to_twice(&self, time: Duration) -> Duration {
+        time + Duration::from_millis(self.random() % (time.as_secs() * 1_000))
     }
 
     pub(super) fn affinity(&self) -> MutexGuard<'_, Affinity> {

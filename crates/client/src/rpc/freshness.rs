@@ -194,7 +194,7 @@ async fn find_freshest(
     }
 }
 
-fn is_current(staleness_ms: Option<u64>) -> bool {
+pub(super) fn is_current(staleness_ms: Option<u64>) -> bool {
     staleness_ms.is_some_and(|ms| ms <= STALENESS_MS_MAX)
 }
 

@@ -189,7 +189,7 @@ impl MemberChannel {
     }
 
     /// Returns the number of open streams of renewals and watches.
-    pub(super) fn streams(&self) -> usize {
+    pub(crate) fn streams(&self) -> usize {
         self.replaced.receiver_count()
     }
 

@@ -165,6 +165,7 @@ impl Registrar {
         let verify_interval = Duration::from(options.ttl);
         let leases = Arc::new(Leases::new(client.clone(), options, seeds, Arc::clone(&changed)));
         let mut renewals = JoinSet::new();
+        renewals.spawn(client.clone().balance_without_end());
         renewals.spawn(Arc::clone(&leases).renew_without_end());
         Self {
             client,
@@ -234,6 +235,7 @@ impl Registrar {
                     Arc::clone(&self.changed),
                 ));
                 self.renewals = JoinSet::new();
+                self.renewals.spawn(self.client.clone().balance_without_end());
                 self.renewals.spawn(Arc::clone(&self.leases).renew_without_end());
                 continue;
             }

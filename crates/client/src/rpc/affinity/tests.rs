@@ -96,3 +96,30 @@ async fn only_a_busy_writer_uses_the_leader_and_a_quiet_one_keeps_one_connection
     write(&client).await;
     assert_eq!(writes(2), 1, "the write did not follow the stream");
 }
+
+#[tokio::test]
+async fn calls_move_only_to_current_members_and_keep_one_connection() {
+    let mut running = MockMembers::default();
+    let (addresses, members): (Vec<_>, Vec<_>) = (0..3).map(|_| running.start(&[])).unzip();
+    for (member, staleness_ms) in members.iter().zip([Some(0), Some(0), None]) {
+        *member.header.lock().unwrap() = ResponseHeader {
+            staleness_ms,
+            ..header(7)
+        };
+    }
+    let client = Client::builder().endpoints(addresses).seed(1).build().unwrap();
+    for _ in 0..30 {
+        client.rpc.move_calls().await;
+        write(&client).await;
+    }
+    let used = [0, 1, 2].map(|index: usize| !members[index].registrations.lock().unwrap().is_empty());
+    assert_eq!(used, [true, true, false]);
+
+    pause();
+    advance(IDLE_MAX).await;
+    resume();
+    client.rpc.disconnect_further_members();
+    let channels = client.rpc.members.by_preference(false);
+    let connected: Vec<bool> = channels.iter().map(|it| it.silence() < Duration::MAX).collect();
+    assert_eq!(connected, [true, false, false]);
+}

@@ -8,6 +8,10 @@ use std::{
 
 use tokio::time::Instant;
 
+/// The age from which a watch counts for latencies. etcd sends the first state before the watch exists, and lets new
+/// watches catch up only every 100 ms.
+const WATCH_AGE_MIN: Duration = Duration::from_millis(250);
+
 /// An update of a watch, with the numbers of instances.
 pub(super) enum Update {
     /// The complete state.
@@ -105,7 +109,7 @@ impl Tracker {
                 self.lapsed.insert(instance);
             }
             if let Some(change) = service.changes.get_mut(&(instance, is_live))
-                && since <= change.requested
+                && since + WATCH_AGE_MIN <= change.requested
             {
                 change.latency = Some(now - change.requested);
             }
@@ -165,6 +169,7 @@ mod tests {
         for client in 0..2 {
             tracker.add_watcher(0, client);
             tracker.update(0, client, Update::Reset([].into()));
+            tracker.services[0].views.get_mut(&client).unwrap().since = Instant::now().checked_sub(WATCH_AGE_MIN);
         }
         tracker.plan(0, 7, true);
         tracker.request(0, 7, true);
@@ -184,6 +189,15 @@ mod tests {
         tracker.update(0, 2, Update::Reset([7].into()));
         let change = &tracker.services[0].changes[&(7, true)];
         assert_eq!(change.latency, Some(delivered - change.requested));
+    }
+
+    #[test]
+    fn latency_ignores_a_watch_that_has_just_started() {
+        let mut tracker = requested();
+        let service = &mut tracker.services[0];
+        service.views.get_mut(&0).unwrap().since = Some(service.changes[&(7, true)].requested);
+        tracker.update(0, 0, Update::Change(7, true));
+        assert_eq!(tracker.services[0].changes[&(7, true)].latency, None);
     }
 
     #[test]
