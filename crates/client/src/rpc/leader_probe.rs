@@ -20,8 +20,12 @@ use super::{Election, MemberChannel, MemberPool, RpcClient, member_channel::SILE
 /// The time that a member has to respond before the first probe. Many times the duration of a write.
 const PATIENCE: Duration = Duration::from_millis(100);
 
-/// The interval between the probes of a client while the member is silent. It adds to the time of an election.
+/// The interval between the probes of a client while the leader is silent. It adds to the time of an election.
 const INTERVAL: Duration = Duration::from_millis(50);
+
+/// The interval while a follower is silent. An election follows only if the leader has failed with it, and the clients of
+/// a large fleet would flood the other members.
+const FOLLOWER_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The interval while the member responds to other requests, and after [`ELECTION_MAX`].
 const SLOW_INTERVAL: Duration = Duration::from_secs(1);
@@ -76,8 +80,10 @@ impl RpcClient {
                 was_leader = true;
             }
             member.mark_stalled();
+            let is_follower = !was_leader && id.is_some() && !self.members.may_be_load_balancer(member);
             let until_silent = SILENCE_MIN.saturating_sub(member.silence());
             let (interval, pause) = match (started.elapsed() < ELECTION_MAX, until_silent.is_zero()) {
+                (true, true) if is_follower => (FOLLOWER_INTERVAL, FOLLOWER_INTERVAL),
                 (true, true) => (INTERVAL, INTERVAL),
                 (true, false) => (SLOW_INTERVAL, until_silent.max(INTERVAL)),
                 (false, _) => (SLOW_INTERVAL, SLOW_INTERVAL),

@@ -349,3 +349,23 @@ async fn streams_stay_with_a_former_leader_without_an_overdue_request() {
     let first = &client.rpc.members.by_preference(false)[0];
     assert_eq!(first.address(), &cluster.addresses[1], "reads prefer the former leader");
 }
+
+#[tokio::test(start_paused = true)]
+async fn silent_follower_causes_fewer_probes_than_a_silent_leader() {
+    for (leader_id, further_probes) in [(1, 3), (2, 0)] {
+        let addresses = [testing::refusing_address(), testing::refusing_address()];
+        let client = Client::builder().endpoints(addresses).build().unwrap();
+        let (rpc, member) = (&client.rpc, &client.rpc.members.by_preference(true)[0]);
+        let header = ResponseHeader {
+            member_id: 1,
+            leader_id,
+            ..header(7)
+        };
+        rpc.members.record_header(member, &header.try_into().unwrap());
+        let (known, first) = (rpc.members.election(), Instant::now() + PATIENCE);
+        let waiting = rpc.leader_changed(member, known.as_deref());
+        timeout(PATIENCE + INTERVAL * 7 / 2, waiting).await.unwrap_err();
+        let last = rpc.probes.lock().unwrap().last_started;
+        assert_eq!(last, Some(first + INTERVAL * further_probes), "leader {leader_id}");
+    }
+}
