@@ -138,7 +138,7 @@ impl KeyWatcher {
         &mut self,
         (epoch, revision): (Epoch, Revision),
         reset: Option<ResetReason>,
-        rest: Unsent,
+        unsent: Unsent,
         now: Duration,
     ) {
         self.cursor = revision;
@@ -147,7 +147,7 @@ impl KeyWatcher {
             revision,
             reset,
             parts_sent: 0,
-            rest,
+            rest: unsent,
             read_at: now,
         });
     }
