@@ -2,7 +2,7 @@
 
 use std::{fs, net::TcpListener};
 
-use quorate_client::{Client, LeaseSecret, Reason, SessionOptions};
+use quorate_client::{Client, LeaseSecret, Reason, SessionOptions, WatchChange, WatchEvent};
 use quorate_model::{
     Check, CheckOutput, Checks, Consistency, Filter, LeaseId, LeaseTtl, Liveness, Probe, SpecParts, Verdict,
 };
@@ -216,6 +216,33 @@ async fn agent_that_restarts_with_a_revoked_token_reports_the_third_lease_of_its
     guarded.wait_for_returned(&[Liveness::Suspect]).await;
     let _restarted = guarded.agent("second");
     guarded.wait_for_denial().await;
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn instance_moves_between_granted_leases_in_one_revision() {
+    let guarded = Guarded::start().await;
+    write_service(&guarded.cluster.files().join("services"), "a", 0, "true", ("1s", "30s"));
+    guarded.issue("wide", 0).await;
+    let running = guarded.agent("agent");
+    wait_for_log(&running, "registered default/a/").await;
+    let before = guarded.wait_for_lease().await;
+    let client = guarded.client(&guarded.reader);
+    let mut watcher = client.watch(&service("web"), Filter::default()).open();
+    watcher.next().await.unwrap();
+    set_role(&guarded.admin, "wide", &["register default/web"]).await;
+    let moved = async {
+        loop {
+            if let WatchEvent::Batch { revision, changes, .. } = watcher.next().await.unwrap()
+                && let Some(WatchChange::Put(instance)) = changes.iter().rfind(|it| matches!(it, WatchChange::Put(_)))
+                && instance.lease() != Some(before)
+            {
+                break (instance.lease().unwrap(), LeaseId::new(revision.get()));
+            }
+        }
+    };
+    let (lease, own) = tokio::time::timeout(SETTLED_WITHIN, Box::pin(moved)).await.unwrap();
+    assert_ne!(lease, own, "no denial covers a lease that a registration has created");
 }
 
 #[tokio::test]

@@ -345,6 +345,7 @@ impl Registrar {
     /// Registers new and changed services, each as soon as all its checks have a result.
     async fn register(&mut self) -> Result<(), Error> {
         let (catalog, mut writes) = (Arc::clone(&self.catalog), Vec::new());
+        let mut resumed = BTreeSet::<InstanceKey>::new();
         let mut large = BTreeSet::<InstanceKey>::new();
         for (key, service) in &catalog.services {
             let registered = self.records.get(key).and_then(|record| record.registered.as_ref());
@@ -368,9 +369,12 @@ impl Registrar {
             });
             match spec {
                 Ok(spec) => {
-                    if let Err(error) = Box::pin(self.resume(key, &spec, takeover)).await {
-                        self.note_error(key, error)?;
-                        continue;
+                    match Box::pin(self.resume(key, &spec, takeover)).await {
+                        Ok(is_resumed) => resumed.extend(is_resumed.then(|| key.clone())),
+                        Err(error) => {
+                            self.note_error(key, error)?;
+                            continue;
+                        }
                     }
                     large.extend(spec.is_large().then(|| key.clone()));
                     let options = RegisterOptions {
@@ -391,7 +395,7 @@ impl Registrar {
             // A large service needs a higher feature level even without initial results.
             let blames_results = self.sends_initial_results && !large.contains(&key);
             match result {
-                Ok(written) => self.note_registered(&key, &catalog.services[&key], written),
+                Ok(written) => self.note_registered(&key, &catalog.services[&key], written, resumed.contains(&key)),
                 Err(error) if error.reason() == Some(Reason::UpgradePending) && blames_results => {
                     self.sends_initial_results = false;
                 }
@@ -401,7 +405,7 @@ impl Registrar {
         failure
     }
 
-    fn note_registered(&mut self, key: &InstanceKey, service: &Arc<Service>, written: Written) {
+    fn note_registered(&mut self, key: &InstanceKey, service: &Arc<Service>, written: Written, is_resumed: bool) {
         let (Some(record), Some(generation)) = (self.records.get_mut(key), written.generation) else {
             return;
         };
@@ -409,7 +413,7 @@ impl Registrar {
         record.origin = Origin::Sent;
         record.reported.clear();
         self.refusals.remove(key);
-        if written.changed {
+        if written.changed || is_resumed {
             let mut endpoint = service.parts.endpoints.as_slice()[0].clone();
             if service.uses_host_address {
                 endpoint.address = self.address.clone();

@@ -118,29 +118,51 @@ impl Registrar {
 
     /// If the last lease of an instance is out of use, registers the instance with that incarnation and a TTL of its own.
     /// Only that incarnation gets a retained drain back, which then stays on the next lease.
-    pub(super) async fn resume(&self, key: &InstanceKey, spec: &InstanceSpec, takeover: Takeover) -> Result<(), Error> {
-        let Some(home) = self
-            .homes
-            .get(key)
-            .filter(|it| !self.leases.by_number().contains_key(it))
-        else {
-            return Ok(());
+    ///
+    /// No report of a denial covers the lease of that TTL, so the same revision moves the instance to its next lease.
+    /// Returns whether it has registered the instance.
+    pub(super) async fn resume(
+        &mut self,
+        key: &InstanceKey,
+        spec: &InstanceSpec,
+        takeover: Takeover,
+    ) -> Result<bool, Error> {
+        let home = self.homes.get(key).copied();
+        let Some(home) = home.filter(|it| !self.leases.by_number().contains_key(it)) else {
+            return Ok(false);
         };
         let mut parts = spec.clone().into_parts();
         parts.holder.owner = self.leases.owner().cloned();
-        parts.holder.incarnation = Some(self.leases.incarnation(*home));
+        parts.holder.incarnation = Some(self.leases.incarnation(home));
         // The cluster reports an instance that is too long.
-        let Ok(spec) = InstanceSpec::new(parts) else {
-            return Ok(());
+        let Ok(former) = InstanceSpec::new(parts) else {
+            return Ok(false);
         };
-        let lifetime = Lifetime::Ttl(self.leases.ttl());
-        let client = self.client.with_namespace(key.namespace.clone());
-        let options = RegisterOptions {
-            spec,
+        let lease = self.lease_for(key).await?;
+        // A retry needs the former incarnation again.
+        self.homes.insert(key.clone(), home);
+        let options = |spec: &InstanceSpec, lifetime: Lifetime| RegisterOptions {
+            spec: spec.clone(),
             takeover,
             lifetime,
         };
-        client.register(&key.service, &key.id, options).await.map(drop)
+        let ttl = self.leases.ttl();
+        let first = || options(&former, Lifetime::Ttl(ttl));
+        let write = |it: RegisterOptions| Write::register(key.service.clone(), key.id.clone(), it);
+        let writes = vec![write(first()), write(options(spec, Lifetime::Lease(lease)))];
+        let client = self.client.with_namespace(key.namespace.clone());
+        if let Err(error) = client.write_atomic(writes).await {
+            if matches!(error.reason(), Some(Reason::LeaseNotFound | Reason::LeaseLapsed)) {
+                return Err(error);
+            }
+            // The cluster may be too old for a batch, or the instance too long.
+            client.register(&key.service, &key.id, first()).await?;
+        }
+        let ids = self.leases.by_number().clone();
+        if let Some((number, _)) = ids.into_iter().find(|(_, id)| *id == lease) {
+            self.homes.insert(key.clone(), number);
+        }
+        Ok(true)
     }
 
     /// Whether an instance has the owner of this process, apart from the address and the directory.
