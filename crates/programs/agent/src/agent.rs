@@ -202,8 +202,11 @@ async fn follow(mut directory: Directory, catalogs: &watch::Sender<Arc<Catalog>>
 /// The next process for the same directory gets the same leases. Other agents on this host, and hosts with the same
 /// name, get other leases, and are other owners.
 fn lease_options(directory: &path::Path, address: &Address, ttl: LeaseTtl, log: Log) -> (LeaseOptions, Seeds) {
-    let place = xxh3_64(&[directory.as_os_str().as_bytes(), b" ", address.to_string().as_bytes()].concat());
-    let owner = format!("agent:{}:{place:016x}", to_name(&Host::name(), OWNER_NAME_LEN_MAX));
+    let owner_at = |address: &Address| {
+        let place = xxh3_64(&[directory.as_os_str().as_bytes(), b" ", address.to_string().as_bytes()].concat());
+        format!("agent:{}:{place:016x}", to_name(&Host::name(), OWNER_NAME_LEN_MAX))
+    };
+    let owner = owner_at(address);
     let options = LeaseOptions {
         owner: owner.parse().ok(),
         ttl,
@@ -214,6 +217,9 @@ fn lease_options(directory: &path::Path, address: &Address, ttl: LeaseTtl, log: 
     let seeds = Seeds {
         identity: Some(format!("{owner} {ttl} {machine}")),
         secret: secret::of_host(address, log),
+        earlier: (secret::of_earlier_addresses(address).into_iter())
+            .filter_map(|(address, seed)| Some((owner_at(&address).parse().ok()?, seed)))
+            .collect(),
     };
     (options, seeds)
 }

@@ -1,12 +1,14 @@
 //! The seed of the secret of an agent's leases, in a file that only its user can read.
 
 use std::{
+    cmp::Reverse,
     env,
-    fs::{DirBuilder, File},
+    fs::{DirBuilder, DirEntry, File},
     hash::{BuildHasher as _, RandomState},
     io::{self, Read as _, Write as _},
     os::unix::fs::{DirBuilderExt as _, MetadataExt as _},
     path::{Path, PathBuf},
+    time::SystemTime,
 };
 
 use quorate_model::Address;
@@ -22,6 +24,14 @@ use crate::{Host, Log};
 /// The hexadecimal digits of a seed.
 const LEN: u64 = 32;
 
+const ENDING: &str = ".secret";
+
+/// The part of an address that fits into a file name.
+const ADDRESS_LEN_MAX: usize = 220;
+
+/// The most earlier addresses whose seeds are used. Each adds a request to a report.
+const EARLIER_MAX: usize = 8;
+
 /// A new seed. The key of the hasher has 128 bits from the operating system, which needs no `/dev`.
 pub(crate) fn random() -> String {
     let key = RandomState::new();
@@ -31,10 +41,15 @@ pub(crate) fn random() -> String {
 /// The stored seed, or else one for this process alone.
 pub(crate) fn of_host(address: &Address, log: Log) -> String {
     // A clone must not use the file that its image contains.
-    let host = xxh3_64(format!("{} {address}", Host::name()).as_bytes());
+    let name = format!("{}{:.ADDRESS_LEN_MAX$}{ENDING}", name_prefix(), address.to_string());
+    if let Some(path) = state_directory().map(|it| it.join(&name)).filter(|it| it.exists())
+        && let Err(error) = read(&path)
+    {
+        log(&format!("{}: {error}; the leases get a new secret", path.display()));
+    }
     let problem = match state_directory() {
         None => "this user has no home directory".to_owned(),
-        Some(directory) => match read_or_create(&directory, &format!("agent-{host:016x}.secret")) {
+        Some(directory) => match read_or_create(&directory, &name) {
             Ok(seed) => return seed,
             Err(error) => format!("{}: {error}", directory.display()),
         },
@@ -44,6 +59,26 @@ pub(crate) fn of_host(address: &Address, log: Log) -> String {
          set STATE_DIRECTORY to a writable directory"
     ));
     random()
+}
+
+/// The stored seeds of the other addresses that this host has had, the last used first.
+pub(crate) fn of_earlier_addresses(current: &Address) -> Vec<(Address, String)> {
+    let (prefix, entries) = (name_prefix(), state_directory().and_then(|it| it.read_dir().ok()));
+    let parse = |entry: DirEntry| {
+        let name = entry.file_name().into_string().ok()?;
+        let address: Address = name.strip_prefix(&prefix)?.strip_suffix(ENDING)?.parse().ok()?;
+        Some((entry.metadata().ok()?.modified().ok()?, address, entry.path()))
+    };
+    let mut files: Vec<_> = entries.into_iter().flatten().flatten().filter_map(parse).collect();
+    files.sort_by_key(|(used_at, ..)| Reverse(*used_at));
+    (files.into_iter().filter(|(_, address, _)| address != current))
+        .filter_map(|(_, address, path)| Some((address, read(&path).ok()?)))
+        .take(EARLIER_MAX)
+        .collect()
+}
+
+fn name_prefix() -> String {
+    format!("agent-{:016x}-", xxh3_64(Host::name().as_bytes()))
 }
 
 fn state_directory() -> Option<PathBuf> {
@@ -63,7 +98,11 @@ fn state_directory() -> Option<PathBuf> {
 fn read_or_create(directory: &Path, name: &str) -> io::Result<String> {
     let path = directory.join(name);
     let is_missing = match read(&path) {
-        Ok(seed) => return Ok(seed),
+        Ok(seed) => {
+            // The time only orders the earlier addresses.
+            _ = File::open(&path).and_then(|file| file.set_modified(SystemTime::now()));
+            return Ok(seed);
+        }
         Err(error) => error.kind() == io::ErrorKind::NotFound,
     };
     // `sudo` may keep the home directory of its caller.

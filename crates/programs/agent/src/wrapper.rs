@@ -189,7 +189,12 @@ impl Wrapper {
             remove_after: None,
         };
         let secret = secret::random();
-        (options, Seeds { identity: None, secret })
+        let seeds = Seeds {
+            identity: None,
+            secret,
+            earlier: Vec::new(),
+        };
+        (options, seeds)
     }
 
     async fn wait_until_ready(&self, prober: &ProbeClient, target: &Endpoint) {

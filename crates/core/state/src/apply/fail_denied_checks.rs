@@ -26,7 +26,7 @@ fn fail_checks(state: &mut State, id: LeaseId, lapse: Revision) -> Vec<Event> {
 }
 
 /// A live lease only gets the mark. An earlier lapse is replaced by one that no guard covers.
-fn abandon(state: &mut State, id: LeaseId) -> Vec<Event> {
+pub(super) fn abandon(state: &mut State, id: LeaseId) -> Vec<Event> {
     let Some(record) = state.lease(id).filter(|record| record.can_be_abandoned()) else {
         return Vec::new();
     };

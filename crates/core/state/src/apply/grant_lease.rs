@@ -2,7 +2,7 @@
 
 use quorate_model::{Incarnation, Lease, LeaseKind, LeaseTtl, Owner, RemoveAfter, Sequence};
 
-use super::Applied;
+use super::{Applied, fail_denied_checks::abandon};
 use crate::{Effect, Grantor, LeaseGrant, LeaseRecord, Outcome, Rejection, Sender, State};
 
 /// Whether guards count and keep the instances of a lease.
@@ -26,7 +26,11 @@ pub(super) fn apply_guarded(
         remove_after,
         granted_at_ms,
     };
-    apply(state, &grant, Guarding::Guarded, sender)
+    let (outcome, mut events) = apply(state, &grant, Guarding::Guarded, sender)?;
+    for id in state.leases_left_by_agent(grant.owner.as_ref(), incarnation) {
+        events.extend(abandon(state, id));
+    }
+    Ok((outcome, events))
 }
 
 pub(super) fn apply(state: &mut State, requested: &LeaseGrant, guarding: Guarding, sender: Option<Sender>) -> Applied {

@@ -5,6 +5,12 @@ use quorate_model::{FeatureLevel, Incarnation, Instance, LeaseId, Owner, TokenId
 use super::{Team, TeamToken};
 use crate::{LeaseRecord, Sender, State};
 
+/// The owners of all released agents begin with this text.
+const AGENT_OWNER_PREFIX: &str = "agent:";
+
+/// The most leases that one grant abandons, which limits the instances that its entry changes.
+const LEFT_LEASES_MAX: usize = 4;
+
 impl State {
     /// Records the token and the team of the sender in a new lease.
     pub(crate) fn created_by_sender(&self, record: LeaseRecord) -> LeaseRecord {
@@ -59,6 +65,24 @@ impl State {
     ) -> Option<LeaseId> {
         let record = self.lease_for_grant(owner, incarnation, token)?;
         self.is_protected(record).then(|| record.lease().id)
+    }
+
+    /// The further leases of an agent's incarnation that the sender may use, beside the lease that its grant returns.
+    /// A narrower token has created them, and an agent of 0.3.0 neither finds nor reports them.
+    pub(crate) fn leases_left_by_agent(&self, owner: Option<&Owner>, incarnation: Incarnation) -> Vec<LeaseId> {
+        let is_agent = owner.is_some_and(|it| it.as_str().starts_with(AGENT_OWNER_PREFIX));
+        let token = self
+            .sender_token()
+            .filter(|_| is_agent && self.feature_level() >= FeatureLevel::TOKEN_SHARES);
+        let Some(roles) = token.map(|id| self.access().roles_of(Sender::Token(id))) else {
+            return Vec::new();
+        };
+        let granted = self.lease_for_grant(owner, incarnation, token).map(|it| it.lease().id);
+        (self.leases().of_holder(owner, incarnation))
+            .filter(|it| Some(it.lease().id) != granted && it.can_be_abandoned() && it.may_be_used_by(&roles))
+            .map(|it| it.lease().id)
+            .take(LEFT_LEASES_MAX)
+            .collect()
     }
 
     /// Any caller that may register gets a lease again whose grantor is not recorded: from level 4 on, only an empty one.

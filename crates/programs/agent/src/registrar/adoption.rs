@@ -1,14 +1,22 @@
 //! Finds the instances that the leases of a registrar hold, after a restart, an expiry or a restore.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use quorate_client::{Error, LeaseState, Lifetime, Reason, RegisterOptions, Write};
 use quorate_model::{
-    Availability, CheckOutput, InstanceKey, InstanceSpec, LeaseId, Liveness, ResolvedInstance, Takeover, Verdict,
+    Availability, CheckOutput, InstanceKey, InstanceSpec, LeaseId, Liveness, ResolvedInstance, SpecParts, Takeover,
+    Verdict,
 };
 
 use super::{Record, Registrar, Role, leases::SKIPPED_MAX};
 use crate::service::Service;
+
+/// Reads in flight at a start: 500 services take 32 round trips, and stay within the share of a caller.
+const CONCURRENT_READS_MAX: usize = 16;
 
 // === impl Registrar ===
 
@@ -41,6 +49,7 @@ impl Registrar {
             }
         }
         if self.role == Role::Agent && self.leases.ids().is_empty() {
+            Box::pin(self.share_secret_with_predecessors(&records)).await?;
             Box::pin(self.abandon_all_but(&ids)).await?;
         }
         *self.leases.by_number() = ids;
@@ -66,7 +75,33 @@ impl Registrar {
         }
     }
 
-    /// A predecessor with another TTL or token has other leases, on which a guard would keep its deleted services.
+    /// Stores the hash of the secret with the other leases of this owner, which the defined services lead to. An agent
+    /// of 0.3.0 has stored none, and the secret of a later predecessor may be lost.
+    async fn share_secret_with_predecessors(&self, adopted: &BTreeMap<InstanceKey, Record>) -> Result<(), Error> {
+        let missing = self.catalog.services.keys().filter(|key| !adopted.contains_key(*key));
+        let reads: Vec<_> = missing.map(|key| self.instance(key)).collect();
+        let mut instances = stream::iter(reads).buffer_unordered(CONCURRENT_READS_MAX);
+        let mut incarnations = BTreeSet::new();
+        while let Some(instance) = instances.try_next().await? {
+            let holder = instance
+                .as_ref()
+                .filter(|it| it.lease().is_some())
+                .map(|it| it.spec().holder());
+            incarnations.extend(
+                holder
+                    .filter(|it| it.owner.as_ref() == self.leases.owner())
+                    .and_then(|it| it.incarnation),
+            );
+        }
+        let secret = self.leases.secret(0);
+        for incarnation in incarnations.into_iter().take(SKIPPED_MAX) {
+            // A lease that the token may not use must not keep the services from being registered.
+            _ = self.leases.grant_incarnation(incarnation, Some(&secret)).await;
+        }
+        Ok(())
+    }
+
+    /// A predecessor with another TTL, token or address has other leases, on which a guard would keep its deleted services.
     async fn abandon_all_but(&self, ids: &BTreeMap<usize, LeaseId>) -> Result<(), Error> {
         // These leases have another secret during the report, so that an interruption leaves them guarded.
         let (usual, temporary) = (self.leases.secret(0), self.leases.secret(1));
@@ -132,6 +167,10 @@ impl Registrar {
             return Ok(false);
         };
         let mut parts = spec.clone().into_parts();
+        if spec.is_large() {
+            // A batch has no room for two large instances.
+            parts = SpecParts::new(parts.endpoints);
+        }
         parts.holder.owner = self.leases.owner().cloned();
         parts.holder.incarnation = Some(self.leases.incarnation(home));
         // The cluster reports an instance that is too long.
@@ -146,23 +185,23 @@ impl Registrar {
             takeover,
             lifetime,
         };
-        let ttl = self.leases.ttl();
-        let first = || options(&former, Lifetime::Ttl(ttl));
+        let first = options(&former, Lifetime::Ttl(self.leases.ttl()));
         let write = |it: RegisterOptions| Write::register(key.service.clone(), key.id.clone(), it);
-        let writes = vec![write(first()), write(options(spec, Lifetime::Lease(lease)))];
+        let writes = vec![write(first), write(options(spec, Lifetime::Lease(lease)))];
         let client = self.client.with_namespace(key.namespace.clone());
-        if let Err(error) = client.write_atomic(writes).await {
-            if matches!(error.reason(), Some(Reason::LeaseNotFound | Reason::LeaseLapsed)) {
-                return Err(error);
-            }
-            // The cluster may be too old for a batch, or the instance too long.
-            client.register(&key.service, &key.id, first()).await?;
-        }
+        let is_registered = match client.write_atomic(writes).await {
+            Ok(_) => true,
+            // Below feature level 4, no drain is retained.
+            Err(error) if error.reason() == Some(Reason::UpgradePending) => false,
+            // A member before 0.3.0 executes the writes one by one.
+            Err(error @ Error::OutcomeUnknown { .. }) => self.own_instance(key).await?.map(|_| true).ok_or(error)?,
+            Err(error) => return Err(error),
+        };
         let ids = self.leases.by_number().clone();
         if let Some((number, _)) = ids.into_iter().find(|(_, id)| *id == lease) {
             self.homes.insert(key.clone(), number);
         }
-        Ok(true)
+        Ok(is_registered)
     }
 
     /// Whether an instance has the owner of this process, apart from the address and the directory.

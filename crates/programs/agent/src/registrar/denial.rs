@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use quorate_client::Error;
+use quorate_client::{Error, LeaseSecret};
 use tokio::time::{Instant, timeout};
 
 use super::{PASS_INTERVAL, Refusal, Registrar, Role};
@@ -34,8 +34,8 @@ impl Registrar {
                 return;
             }
         }
-        for number in 0..self.secret_count() {
-            if self.client.report_denial(self.leases.secret(number)).await.is_err() {
+        for secret in self.secrets() {
+            if self.client.report_denial(secret).await.is_err() {
                 return;
             }
         }
@@ -44,8 +44,8 @@ impl Registrar {
     /// Reports the stop of this process, so that no guard keeps the instances that it could not deregister.
     pub(crate) async fn abandon(&self) {
         let reports = async {
-            for number in 0..self.secret_count() {
-                if self.client.abandon_leases(self.leases.secret(number)).await.is_err() {
+            for secret in self.secrets() {
+                if self.client.abandon_leases(secret).await.is_err() {
                     return;
                 }
             }
@@ -69,12 +69,18 @@ impl Registrar {
         Instant::now() < self.denial_reports.end || self.refusals.values().any(Refusal::is_denial)
     }
 
-    /// An agent has one secret, and a wrapper one for each lease number that it may have used.
-    fn secret_count(&self) -> usize {
+    /// An agent has one secret for each address, and a wrapper one for each lease number that it may have used.
+    fn secrets(&self) -> Vec<LeaseSecret> {
         if self.role == Role::Agent {
-            return 1;
+            return self
+                .leases
+                .shared_secret()
+                .into_iter()
+                .chain(self.leases.earlier_secrets())
+                .collect();
         }
         let last = self.leases.by_number().keys().next_back().copied();
-        self.homes.values().copied().chain(last).fold(1, usize::max) + 1
+        let highest = self.homes.values().copied().chain(last).fold(1, usize::max);
+        (0..=highest).map(|number| self.leases.secret(number)).collect()
     }
 }

@@ -29,6 +29,8 @@ pub(crate) struct Seeds {
     /// Outlasts the process. Without it, each incarnation is the hash of a secret.
     pub(crate) identity: Option<String>,
     pub(crate) secret: String,
+    /// The owners that an agent had at other addresses, each with the seed of its secret.
+    pub(crate) earlier: Vec<(Owner, String)>,
 }
 
 /// Hides the secret.
@@ -48,6 +50,11 @@ pub(super) struct Leases {
     /// Set when a lease has ended or is denied, the host has moved, or the cluster was restored from a snapshot.
     is_lost: AtomicBool,
     changed: Arc<Notify>,
+}
+
+fn derive_secret(number: usize, owner: Option<&Owner>, seed: &str) -> LeaseSecret {
+    let seed = format!("{number} {} {seed}", owner.map_or("", Owner::as_str));
+    LeaseSecret::new(owner.cloned(), seed.as_bytes())
 }
 
 // === impl Leases ===
@@ -87,9 +94,12 @@ impl Leases {
 
     /// The secret with this number. All leases with an identity have the first one.
     pub(super) fn secret(&self, number: usize) -> LeaseSecret {
-        let owner = self.owner().map_or("", Owner::as_str);
-        let seed = format!("{number} {owner} {}", self.seeds.secret);
-        LeaseSecret::new(self.owner().cloned(), seed.as_bytes())
+        derive_secret(number, self.owner(), &self.seeds.secret)
+    }
+
+    /// The secrets of the leases at the earlier addresses of this host.
+    pub(super) fn earlier_secrets(&self) -> impl Iterator<Item = LeaseSecret> {
+        (self.seeds.earlier.iter()).map(|(owner, seed)| derive_secret(0, Some(owner), seed))
     }
 
     /// The secret whose hash the cluster stores with each lease.
@@ -112,9 +122,18 @@ impl Leases {
 
     /// Returns the lease with this number, and creates it if necessary. It is renewed once it is among the `ids`.
     pub(super) async fn grant(&self, number: usize, secret: Option<&LeaseSecret>) -> Result<LeaseId, Error> {
+        self.grant_incarnation(self.incarnation(number), secret).await
+    }
+
+    /// The same for any incarnation of this owner.
+    pub(super) async fn grant_incarnation(
+        &self,
+        incarnation: Incarnation,
+        secret: Option<&LeaseSecret>,
+    ) -> Result<LeaseId, Error> {
         let granted = self
             .client
-            .grant_lease_with_secret(self.options.clone(), self.incarnation(number), secret)
+            .grant_lease_with_secret(self.options.clone(), incarnation, secret)
             .await?;
         Ok(granted.value.lease)
     }
