@@ -5,8 +5,8 @@ use std::array;
 use quorate_client::{Client, Error};
 use quorate_model::MemberAddress;
 use quorate_tests::{
-    Cluster, Direction, MeasuredOperation, Member, OperationRunner, Proxy, SETTLED_WITHIN, ensure, eventually,
-    report_figure,
+    Cluster, Direction, MeasuredOperation, Member, OperationRunner, ProcessEnvironment, Proxy, SETTLED_WITHIN, ensure,
+    eventually, report_figure,
 };
 use tokio::time::{Instant, sleep};
 
@@ -72,15 +72,9 @@ async fn operations_send_no_more_bytes_than_recorded() {
     assert!(offences.is_empty(), "{}", offences.join("\n"));
 }
 
-/// The mean growth of each counter, without the largest quarter of the steps. Those include the long tests of links,
-/// which are too rare to fall into both periods alike.
-fn mean_step(counters: &[Bytes]) -> Bytes {
-    array::from_fn(|wire| {
-        let mut steps: Vec<u64> = counters.windows(2).map(|it| it[1][wire] - it[0][wire]).collect();
-        steps.sort_unstable();
-        steps.truncate(steps.len() * 3 / 4);
-        steps.iter().sum::<u64>() / steps.len() as u64
-    })
+/// The mean growth of each counter in a repetition.
+fn mean_step(before: Bytes, after: Bytes) -> Bytes {
+    array::from_fn(|wire| (after[wire] - before[wire]) / u64::from(REPETITIONS))
 }
 
 /// Allows a quarter more, for numbers that grow by a digit, and at least a few bytes.
@@ -106,7 +100,14 @@ impl Wires {
                 _ => format!("--join={first}"),
             };
             let advertised = format!("--advertise-peer={}", peer.address());
-            wires.cluster.add_at(addresses, &[start, advertised]).wait_ready().await;
+            // With this timeout, the long tests of links are two minutes apart, and so outside of the counts.
+            let mut environment = ProcessEnvironment::default();
+            (environment.variables).push(("QUORATE_ELECTION_TIMEOUT_MAX_MS".to_owned(), "60000".into()));
+            wires
+                .cluster
+                .add_with(environment, addresses, &[start, advertised])
+                .wait_ready()
+                .await;
             wires.peers.push(peer);
             wires.clients.push(client);
         }
@@ -123,20 +124,15 @@ impl Wires {
         let mut runner = OperationRunner::prepare(client).await.map_err(failed)?;
         runner.repeat(operation, WARM_UP_REPETITIONS).await.map_err(failed)?;
 
-        let (began, mut busy) = (Instant::now(), vec![self.forwarded(leader, follower)]);
-        for _ in 0..REPETITIONS {
-            runner.repeat(operation, 1).await.map_err(failed)?;
-            busy.push(self.forwarded(leader, follower));
-        }
-        let (took, mut idle) = (began.elapsed(), vec![self.forwarded(leader, follower)]);
-        for _ in 0..REPETITIONS {
-            sleep(took / REPETITIONS).await;
-            idle.push(self.forwarded(leader, follower));
-        }
+        let (began, first) = (Instant::now(), self.forwarded(leader, follower));
+        runner.repeat(operation, REPETITIONS).await.map_err(failed)?;
+        let second = self.forwarded(leader, follower);
+        sleep(began.elapsed()).await;
+        let third = self.forwarded(leader, follower);
 
         let now = self.cluster.leader().await.number();
         ensure(now == leader.number(), format!("member {now} leads now"))?;
-        let (busy, background) = (mean_step(&busy), mean_step(&idle));
+        let (busy, background) = (mean_step(first, second), mean_step(second, third));
         Ok((
             array::from_fn(|wire| busy[wire].saturating_sub(background[wire])),
             background,
