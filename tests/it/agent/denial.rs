@@ -1,5 +1,7 @@
 //! A guard keeps the instance of a holder that is cut off, and not that of one whose token is refused.
 
+mod restarts;
+
 use std::{fs, net::TcpListener};
 
 use quorate_client::{Client, LeaseSecret, Reason, SessionOptions, WatchChange, WatchEvent};
@@ -545,65 +547,4 @@ async fn agent_that_restarts_in_a_read_only_cluster_reports_a_failed_check() {
     let second = agent(&cluster, "second", &directory, "--allow-scripts --ttl=1h");
     wait_for_log(&second, "is critical").await;
     wait_for_states(&cluster, &["web critical enabled"]).await;
-}
-
-#[tokio::test]
-#[ignore = "long: agent"]
-async fn guard_keeps_no_denied_or_deleted_service_after_a_restart_at_another_address() {
-    for is_denied in [true, false] {
-        let (guarded, environment) = (Guarded::start().await, ProcessEnvironment::default());
-        let token = guarded.issue("wide", 0).await;
-        let first = guarded.agent_in(&environment, "first", &["--ttl=3s", "--address=2001:db8::1"]);
-        guarded.wait_for_returned(&[Liveness::Live]).await;
-        stop(first).await;
-        guarded.wait_for_returned(&[Liveness::Suspect]).await;
-        if is_denied {
-            revoke(&guarded.admin, &token).await;
-        } else {
-            fs::remove_file(guarded.cluster.files().join("services/web.toml")).unwrap();
-        }
-        let _second = guarded.agent_in(&environment, "second", &["--ttl=3s", "--address=192.0.2.2"]);
-        guarded.wait_for_denial().await;
-    }
-}
-
-#[tokio::test]
-#[ignore = "long: upgrades"]
-async fn guard_keeps_no_service_that_was_deleted_during_an_upgrade_with_another_ttl() {
-    let Some(release) = Release::two() else { return };
-    let guarded = Guarded::start().await;
-    let directory = guarded.cluster.files().join("services");
-    write_service(&directory, "kept", 0, "true", ("1s", "30s"));
-    guarded.issue("wide", 0).await;
-    let old = guarded.agent_in(&release.environment(), "old", &["--ttl=3s"]);
-    wait_for_log(&old, "registered default/kept/").await;
-    guarded.wait_for_returned(&[Liveness::Live]).await;
-    stop(old).await;
-    guarded.wait_for_returned(&[Liveness::Suspect]).await;
-    fs::remove_file(directory.join("web.toml")).unwrap();
-    let _new = guarded.agent_with_ttl("new", "1h");
-    guarded.wait_for_returned(&[]).await;
-}
-
-#[tokio::test]
-#[ignore = "long: upgrades"]
-async fn guard_keeps_no_deleted_service_of_a_released_agent_whose_token_is_widened() {
-    let Some(release) = Release::two() else { return };
-    let guarded = Guarded::start().await;
-    let directory = guarded.cluster.files().join("services");
-    write_service(&directory, "kept", 0, "true", ("1s", "30s"));
-    set_role(&guarded.admin, "web", &["register default/web"]).await;
-    for (role, names) in [("wide", &["web", "kept"][..]), ("web", &["web"])] {
-        guarded.issue(role, 0).await;
-        let running = guarded.agent_in(&release.environment(), role, &["--ttl=3s"]);
-        for name in names {
-            wait_for_log(&running, &format!("registered default/{name}/")).await;
-        }
-        stop(running).await;
-    }
-    guarded.wait_for_returned(&[Liveness::Suspect]).await;
-    fs::remove_file(directory.join("web.toml")).unwrap();
-    guarded.issue("wide", 0).await;
-    let _third = guarded.agent_in(&release.environment(), "third", &["--ttl=3s"]);
-    guarded.wait_for_returned(&[]).await;
 }

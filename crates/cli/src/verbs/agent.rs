@@ -52,6 +52,7 @@ pub(super) async fn run(context: &Context, args: &AgentArgs) -> Result<ExitCode,
             Failure::Usage(error.to_string())
         }
     })?;
+    let mut deregisters = false;
     let stop = async {
         loop {
             let signal = tokio::select! {
@@ -60,15 +61,17 @@ pub(super) async fn run(context: &Context, args: &AgentArgs) -> Result<ExitCode,
             };
             // Scripts for Consul send SIGHUP after a change, which the agent notices by itself.
             if [Signal::TERM, Signal::INT, Signal::QUIT].contains(&signal) {
-                let deregisters = args.deregister_on_stop && signal != Signal::QUIT;
+                deregisters = args.deregister_on_stop && signal != Signal::QUIT;
                 break if deregisters { Stop::Deregister } else { Stop::Keep };
             }
         }
     };
     let stop = Box::pin(agent.run(stop)).await;
-    if stop.map_err(|error| Failure::Failed(error.to_string()))? == Stop::Deregister {
+    // Also after a failure, which may concern a single instance.
+    if deregisters {
         sleep(args.stop_delay.unwrap_or_default()).await;
     }
+    stop.map_err(|error| Failure::Failed(error.to_string()))?;
     Ok(ExitCode::SUCCESS)
 }
 

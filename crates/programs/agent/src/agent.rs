@@ -1,6 +1,6 @@
 //! Keeps the services of a directory registered.
 
-use std::{fs, io, os::unix::ffi::OsStrExt as _, path, sync::Arc, time::Duration};
+use std::{io, os::unix::ffi::OsStrExt as _, path, sync::Arc, time::Duration};
 
 use quorate_client::{Error, LeaseOptions};
 use quorate_model::{Address, Consistency, LeaseTtl, Propagate, RemoveAfter};
@@ -73,8 +73,8 @@ impl Agent {
         })
     }
 
-    /// Runs until `stop` completes, and returns its result. Fails if the deregistration fails, or a scan has panicked.
-    pub async fn run(self, stop: impl Future<Output = Stop>) -> io::Result<Stop> {
+    /// Runs until `stop` completes. Fails if the deregistration fails, or a scan has panicked.
+    pub async fn run(self, stop: impl Future<Output = Stop>) -> io::Result<()> {
         let Self {
             host,
             options,
@@ -120,25 +120,28 @@ impl Agent {
         } else if let Some(registrar) = &registrar {
             Box::pin(registrar.abandon_denied()).await;
         }
-        Ok(stop)
+        Ok(())
     }
 }
 
 /// Does not drain first: if only the drain succeeded, the next process would take it for that of an operator.
 async fn deregister(registrar: Option<Registrar>, host: &Host) -> Result<(), String> {
     let mut registrar = registrar.ok_or("the cluster has not been reached")?;
+    let denied = registrar.denied_service();
     let closed = timeout(STOP_WRITE_TIMEOUT, Box::pin(registrar.close_all())).await;
     let closed = closed.map_err(|_| format!("no response within {STOP_WRITE_TIMEOUT:?}"))?;
     registrar.abandon().await;
     if let Some(key) = closed.map_err(|error| error.to_string())? {
         return Err(format!("{key} belongs to an agent with another address or directory"));
     }
-    (host.log)("deregistered all instances");
+    if denied.is_none() {
+        (host.log)("deregistered all instances");
+    }
     let wait = Propagate::default().skipping_long_missing(true);
     if timeout(wait.as_duration(), Box::pin(registrar.propagate_close(wait))).await != Ok(true) {
         (host.log)("some members or watchers have not confirmed the deregistration in time");
     }
-    Ok(())
+    denied.map_or(Ok(()), |key| Err(format!("the token may not write {key}")))
 }
 
 /// Gives each id that several files use to the file that its instance names. Waits while the cluster is down.
@@ -213,7 +216,7 @@ fn lease_options(directory: &path::Path, address: &Address, ttl: LeaseTtl, log: 
         remove_after: RemoveAfter::try_from(REMOVE_AFTER.max(Duration::from(ttl) * 2)).ok(),
     };
     // Other clients do not know the id of the machine, so they cannot take the incarnation before the first start.
-    let machine = fs::read_to_string("/etc/machine-id").unwrap_or_default();
+    let machine = Host::machine_id();
     let seeds = Seeds {
         identity: Some(format!("{owner} {ttl} {machine}")),
         secret: secret::of_host(address, log),

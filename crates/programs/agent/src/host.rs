@@ -49,6 +49,11 @@ pub struct Host {
 // === impl Host ===
 
 impl Host {
+    /// The content of `/etc/machine-id`; empty without that file.
+    pub(crate) fn machine_id() -> String {
+        std::fs::read_to_string("/etc/machine-id").unwrap_or_default()
+    }
+
     /// The host name, with only the characters that an id allows.
     pub fn name() -> String {
         to_name(&rustix::system::uname().nodename().to_string_lossy(), NAME_LEN_MAX)

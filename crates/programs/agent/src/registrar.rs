@@ -5,6 +5,7 @@
 
 mod adoption;
 mod denial;
+mod former_leases;
 mod leases;
 mod outdated;
 mod unread;
@@ -62,6 +63,8 @@ pub(crate) struct Registrar {
     role: Role,
     log: Log,
     address: Address,
+    /// The address at the last adoption, which the instances have.
+    adopted_at: Address,
     leases: Arc<Leases>,
     renewals: JoinSet<()>,
     /// The options and the seeds of the leases that replace these after the next complete pass.
@@ -142,11 +145,12 @@ fn confirm_interval(ttl: Duration) -> Duration {
     ttl * 4
 }
 
-/// The last result of a check of an instance.
+/// The last result of a check of an instance. After a lapse, only a failure still counts.
 fn last_verdict(instance: &ResolvedInstance, name: &CheckName) -> Option<Verdict> {
     let (_, state) = instance.instance.checks().find(|(check, _)| check.name == *name)?;
     let verdicts = [Verdict::Passing, Verdict::Warning, Verdict::Critical];
-    verdicts.into_iter().find(|it| Health::from(*it) == state.health)
+    let verdict = verdicts.into_iter().find(|it| Health::from(*it) == state.health)?;
+    (instance.liveness() == Liveness::Live || verdict == Verdict::Critical).then_some(verdict)
 }
 
 // === impl Registrar ===
@@ -171,6 +175,7 @@ impl Registrar {
             client,
             role,
             log: host.log,
+            adopted_at: address.clone(),
             address,
             leases,
             renewals,
@@ -371,6 +376,11 @@ impl Registrar {
                 Ok(spec) => {
                     match Box::pin(self.resume(key, &spec, takeover)).await {
                         Ok(is_resumed) => resumed.extend(is_resumed.then(|| key.clone())),
+                        // The cluster responds, so the other services must not wait.
+                        Err(error @ Error::OutcomeUnknown { .. }) => {
+                            self.refuse(key, None, error.to_string());
+                            continue;
+                        }
                         Err(error) => {
                             self.note_error(key, error)?;
                             continue;

@@ -40,7 +40,7 @@ pub(crate) fn random() -> String {
 
 /// The stored seed, or else one for this process alone.
 pub(crate) fn of_host(address: &Address, log: Log) -> String {
-    // A clone must not use the file that its image contains.
+    // Even an exact clone gets a secret of its own.
     let name = format!("{}{:.ADDRESS_LEN_MAX$}{ENDING}", name_prefix(), address.to_string());
     if let Some(path) = state_directory().map(|it| it.join(&name)).filter(|it| it.exists())
         && let Err(error) = read(&path)
@@ -77,8 +77,10 @@ pub(crate) fn of_earlier_addresses(current: &Address) -> Vec<(Address, String)> 
         .collect()
 }
 
+/// The machine id tells a clone from a host that has moved.
 fn name_prefix() -> String {
-    format!("agent-{:016x}-", xxh3_64(Host::name().as_bytes()))
+    let host = format!("{} {}", Host::name(), Host::machine_id());
+    format!("agent-{:016x}-", xxh3_64(host.as_bytes()))
 }
 
 fn state_directory() -> Option<PathBuf> {

@@ -26,11 +26,7 @@ pub(super) fn apply_guarded(
         remove_after,
         granted_at_ms,
     };
-    let (outcome, mut events) = apply(state, &grant, Guarding::Guarded, sender)?;
-    for id in state.leases_left_by_agent(grant.owner.as_ref(), incarnation) {
-        events.extend(abandon(state, id));
-    }
-    Ok((outcome, events))
+    apply(state, &grant, Guarding::Guarded, sender)
 }
 
 pub(super) fn apply(state: &mut State, requested: &LeaseGrant, guarding: Guarding, sender: Option<Sender>) -> Applied {
@@ -41,7 +37,8 @@ pub(super) fn apply(state: &mut State, requested: &LeaseGrant, guarding: Guardin
         remove_after: lease.remove_after,
         effect,
     };
-    Ok((outcome, Vec::new()))
+    let left = state.leases_left_by_agent(lease.owner.as_ref(), lease.incarnation);
+    Ok((outcome, left.into_iter().flat_map(|id| abandon(state, id)).collect()))
 }
 
 pub(super) fn apply_with_secret(

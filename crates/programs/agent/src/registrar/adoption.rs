@@ -1,22 +1,16 @@
 //! Finds the instances that the leases of a registrar hold, after a restart, an expiry or a restore.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
-use futures::{StreamExt as _, TryStreamExt as _, stream};
 use quorate_client::{Error, LeaseState, Lifetime, Reason, RegisterOptions, Write};
 use quorate_model::{
     Availability, CheckOutput, InstanceKey, InstanceSpec, LeaseId, Liveness, ResolvedInstance, SpecParts, Takeover,
     Verdict,
 };
+use tokio::time::timeout;
 
 use super::{Record, Registrar, Role, leases::SKIPPED_MAX};
 use crate::service::Service;
-
-/// Reads in flight at a start: 500 services take 32 round trips, and stay within the share of a caller.
-const CONCURRENT_READS_MAX: usize = 16;
 
 // === impl Registrar ===
 
@@ -49,11 +43,14 @@ impl Registrar {
             }
         }
         if self.role == Role::Agent && self.leases.ids().is_empty() {
-            Box::pin(self.share_secret_with_predecessors(&records)).await?;
+            // The renewals have not begun yet.
+            let clearing = Box::pin(self.clear_former_leases(&records));
+            _ = timeout(Duration::from(self.leases.ttl()) / 3, clearing).await;
             Box::pin(self.abandon_all_but(&ids)).await?;
         }
         *self.leases.by_number() = ids;
         self.leases.set_lost(false);
+        self.adopted_at = self.address.clone();
         self.records = records;
         self.refusals.clear();
         Ok(())
@@ -73,32 +70,6 @@ impl Registrar {
             }
             next = number + 1;
         }
-    }
-
-    /// Stores the hash of the secret with the other leases of this owner, which the defined services lead to. An agent
-    /// of 0.3.0 has stored none, and the secret of a later predecessor may be lost.
-    async fn share_secret_with_predecessors(&self, adopted: &BTreeMap<InstanceKey, Record>) -> Result<(), Error> {
-        let missing = self.catalog.services.keys().filter(|key| !adopted.contains_key(*key));
-        let reads: Vec<_> = missing.map(|key| self.instance(key)).collect();
-        let mut instances = stream::iter(reads).buffer_unordered(CONCURRENT_READS_MAX);
-        let mut incarnations = BTreeSet::new();
-        while let Some(instance) = instances.try_next().await? {
-            let holder = instance
-                .as_ref()
-                .filter(|it| it.lease().is_some())
-                .map(|it| it.spec().holder());
-            incarnations.extend(
-                holder
-                    .filter(|it| it.owner.as_ref() == self.leases.owner())
-                    .and_then(|it| it.incarnation),
-            );
-        }
-        let secret = self.leases.secret(0);
-        for incarnation in incarnations.into_iter().take(SKIPPED_MAX) {
-            // A lease that the token may not use must not keep the services from being registered.
-            _ = self.leases.grant_incarnation(incarnation, Some(&secret)).await;
-        }
-        Ok(())
     }
 
     /// A predecessor with another TTL, token or address has other leases, on which a guard would keep its deleted services.
@@ -136,7 +107,7 @@ impl Registrar {
         Ok(())
     }
 
-    /// The live instance with this id on another lease, if the registration depends on it: after a refusal or a move,
+    /// The instance with this id on another lease, if the registration depends on it: after a refusal or a move,
     /// or for the results of TTL checks.
     pub(super) async fn predecessor(
         &self,
@@ -148,7 +119,7 @@ impl Registrar {
             return Ok(None);
         }
         let instance = self.instance(key).await?;
-        Ok(instance.filter(|it| it.liveness() == Liveness::Live && !self.is_own(it)))
+        Ok(instance.filter(|it| !self.is_own(it)))
     }
 
     /// If the last lease of an instance is out of use, registers the instance with that incarnation and a TTL of its own.
@@ -213,7 +184,7 @@ impl Registrar {
     /// An owner ends with an address, so a restart at another address leads to another owner. A wrapper recognizes its
     /// predecessor by the endpoint. An agent waits for a missed renewal, because a running host may have the same name.
     pub(super) async fn takeover(&self, predecessor: Option<&ResolvedInstance>) -> Takeover {
-        let Some(instance) = predecessor.filter(|it| self.is_related(it)) else {
+        let Some(instance) = predecessor.filter(|it| it.liveness() == Liveness::Live && self.is_related(it)) else {
             return Takeover::Forbidden;
         };
         let is_replaced = match (self.role, instance.lease()) {
@@ -234,13 +205,13 @@ impl Registrar {
         }
     }
 
-    async fn lease_state(&self, id: LeaseId) -> Result<LeaseState, Error> {
+    pub(super) async fn lease_state(&self, id: LeaseId) -> Result<LeaseState, Error> {
         Ok(self.client.get_lease(id).await?.value)
     }
 
-    /// A renewal returns the instances of a lapsed lease with their last results. After a reboot these are wrong, so
-    /// they are replaced first.
-    async fn replace_outdated_results(&self, keys: &[InstanceKey]) -> Result<(), Error> {
+    /// A renewal returns the instances of a lapsed lease with their last results. After a reboot or a move these are
+    /// wrong, so they are replaced first.
+    pub(super) async fn replace_outdated_results(&self, keys: &[InstanceKey]) -> Result<(), Error> {
         let mut writes = Vec::new();
         for key in keys {
             let (name, id) = (&key.service, &key.id);
@@ -257,10 +228,14 @@ impl Registrar {
                 let waiting = || {
                     (
                         Verdict::Critical,
-                        CheckOutput::from_lossy("not run since the agent has started"),
+                        CheckOutput::from_lossy("not run since the agent has started or moved"),
                     )
                 };
-                let result = self.monitors.result(check).filter(|_| !service.is_incomplete());
+                let has_moved = service.uses_host_address && self.adopted_at != self.address;
+                let result = self
+                    .monitors
+                    .result(check)
+                    .filter(|_| !service.is_incomplete() && !has_moved);
                 let result = result.unwrap_or_else(waiting);
                 let write = Write::report_check(name.clone(), id.clone(), None, check.name.clone(), result);
                 writes.push((key.clone(), write));

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use quorate_client::{Error, LeaseSecret};
+use quorate_model::InstanceKey;
 use tokio::time::{Instant, timeout};
 
 use super::{PASS_INTERVAL, Refusal, Registrar, Role};
@@ -63,6 +64,14 @@ impl Registrar {
             // A usable lease can have the same secret as a denied one. Its grant withdraws the report.
             _ = confirm(STOP_WRITE_TIMEOUT).await;
         }
+    }
+
+    /// A service that the token may not write. Its instance may be registered, and hidden from the token.
+    pub(crate) fn denied_service(&self) -> Option<InstanceKey> {
+        self.refusals
+            .iter()
+            .find(|(_, it)| it.is_denial())
+            .map(|(key, _)| key.clone())
     }
 
     pub(crate) fn has_recent_denial(&self) -> bool {

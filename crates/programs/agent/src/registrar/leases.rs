@@ -122,18 +122,9 @@ impl Leases {
 
     /// Returns the lease with this number, and creates it if necessary. It is renewed once it is among the `ids`.
     pub(super) async fn grant(&self, number: usize, secret: Option<&LeaseSecret>) -> Result<LeaseId, Error> {
-        self.grant_incarnation(self.incarnation(number), secret).await
-    }
-
-    /// The same for any incarnation of this owner.
-    pub(super) async fn grant_incarnation(
-        &self,
-        incarnation: Incarnation,
-        secret: Option<&LeaseSecret>,
-    ) -> Result<LeaseId, Error> {
         let granted = self
             .client
-            .grant_lease_with_secret(self.options.clone(), incarnation, secret)
+            .grant_lease_with_secret(self.options.clone(), self.incarnation(number), secret)
             .await?;
         Ok(granted.value.lease)
     }
