@@ -8,12 +8,11 @@ use std::{
     io::{self, Read as _, Write as _},
     os::unix::fs::{DirBuilderExt as _, MetadataExt as _},
     path::{Path, PathBuf},
-    time::SystemTime,
 };
 
 use quorate_model::Address;
 use rustix::{
-    fs::{Mode, OFlags},
+    fs::{AtFlags, CWD, Mode, OFlags, Timespec, Timestamps, UTIME_NOW, utimensat},
     process::geteuid,
 };
 use tempfile::NamedTempFile;
@@ -102,7 +101,15 @@ fn read_or_create(directory: &Path, name: &str) -> io::Result<String> {
     let is_missing = match read(&path) {
         Ok(seed) => {
             // The time only orders the earlier addresses.
-            _ = File::open(&path).and_then(|file| file.set_modified(SystemTime::now()));
+            let now = Timespec {
+                tv_sec: 0,
+                tv_nsec: UTIME_NOW,
+            };
+            let times = Timestamps {
+                last_access: now,
+                last_modification: now,
+            };
+            _ = utimensat(CWD, &path, &times, AtFlags::SYMLINK_NOFOLLOW);
             return Ok(seed);
         }
         Err(error) => error.kind() == io::ErrorKind::NotFound,
