@@ -66,6 +66,10 @@ async fn each_member_has_the_whole_incident_after_a_crash_of_all_and_a_replaceme
         .assert_stderr_line(&["default/web would have 0 and needs 1"]);
     incident.step("on-call", "drain web --id=1 --force", "").await;
 
+    // Members store the commit index with the next entry. Without it, `--at` could not tell when the drain took effect.
+    incident.cluster.converge(SETTLED_WITHIN).await;
+    incident.run("admin", "token create --role=shop").await;
+    incident.cluster.converge(SETTLED_WITHIN).await;
     incident.cluster.kill_all();
     incident.cluster.members().iter().for_each(Member::start);
     incident.cluster.converge(SETTLED_WITHIN).await;
