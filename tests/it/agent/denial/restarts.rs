@@ -107,8 +107,13 @@ async fn denied_service_does_not_block_the_others_at_a_member_without_atomic_bat
     let member = cluster.add_with(release.environment(), addresses, &["--bootstrap".to_owned()]);
     member.wait_ready().await;
     let directory = new_directory(&cluster, "services");
+    // This release accepts no results of checks in a batch.
     for name in ["a", "web"] {
-        write_service(&directory, name, 0, "true", ("1s", "30s"));
+        write(
+            &directory,
+            &format!("{name}.toml"),
+            &format!("[service]\nname = '{name}'\nport = 80"),
+        );
     }
     let admin = enforce(&cluster).await;
     set_role(&admin, "wide", &["register default/*"]).await;
