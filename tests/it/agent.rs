@@ -16,7 +16,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use quorate_model::{Consistency, InstanceSearch, ResolvedInstance};
+use quorate_client::{Client, WatchChange, WatchEvent};
+use quorate_model::{Consistency, Filter, InstanceSearch, ResolvedInstance};
 use quorate_tests::{Cluster, Process, SETTLED_WITHIN, ensure, eventually};
 
 /// Starts `quorate` with the words of `line`, the first member as its endpoint, and further arguments.
@@ -24,6 +25,23 @@ fn start(cluster: &Cluster, name: &str, line: &str, further: &[&str]) -> Process
     let endpoints = format!("--endpoints={}", cluster.addresses(1).client);
     let words = line.split_whitespace().chain([endpoints.as_str()]);
     Process::start(cluster.files(), name, words.chain(further.iter().copied()))
+}
+
+/// The first endpoint that a watcher gets after `action`.
+async fn next_live_endpoint<T>(client: &Client, name: &str, action: impl FnOnce() -> T) -> String {
+    let mut watcher = client.watch(&quorate_tests::service(name), Filter::default()).open();
+    watcher.next().await.unwrap();
+    let _kept = action();
+    let first = async {
+        loop {
+            if let WatchEvent::Batch { changes, .. } = watcher.next().await.unwrap()
+                && let Some(WatchChange::Put(instance)) = changes.first()
+            {
+                break instance.spec().endpoints().as_slice()[0].to_string();
+            }
+        }
+    };
+    tokio::time::timeout(SETTLED_WITHIN, Box::pin(first)).await.unwrap()
 }
 
 async fn instances(cluster: &Cluster) -> Result<Vec<ResolvedInstance>, String> {

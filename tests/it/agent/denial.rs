@@ -1,5 +1,6 @@
 //! A guard keeps the instance of a holder that is cut off, and not that of one whose token is refused.
 
+mod moves;
 mod restarts;
 
 use std::{fs, net::TcpListener};

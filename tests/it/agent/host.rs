@@ -2,10 +2,15 @@
 
 use std::{env, fs, net::TcpListener, os::unix::fs::symlink};
 
+use quorate_client::Client;
 use quorate_tests::{Cluster, Process, SETTLED_WITHIN, ensure, eventually, missing, run, skip};
+use rustix::process::Signal;
 use tokio::process::Command;
 
-use super::{set_mode, wait_for_log, write};
+use super::{
+    directory::{agent, stop},
+    new_directory, next_live_endpoint, set_mode, wait_for_log, write,
+};
 
 const ISOLATED: &str = "AGENT_TEST_IS_ISOLATED";
 const ENDPOINTS: &str = "--endpoints=10.77.0.1:7301";
@@ -96,12 +101,6 @@ async fn instances_follow_a_new_address_and_stay_drained() {
     change_address(10, 20).await;
     wait_for_instance("db", &["10.77.0.20:1", "draining"]).await;
     wait_for_instance("web", &["10.77.0.20:8080", "draining"]).await;
-    eventually(
-        SETTLED_WITHIN,
-        "the instance is on a lease of the new address",
-        async || ensure(first.log().matches("at 10.77.0.20:1").count() >= 2, first.log()),
-    )
-    .await;
     first.kill();
     write(directory.path(), "db.hcl", r#"service { name = "db", port = 2 }"#);
     let mut restarted = start("restarted", &agent);
@@ -115,12 +114,73 @@ async fn instances_follow_a_new_address_and_stay_drained() {
 
 #[tokio::test]
 #[ignore = "long: agent"]
+async fn lost_address_does_not_return_after_a_lapse() {
+    if !is_isolated("lost_address_does_not_return_after_a_lapse").await {
+        return;
+    }
+    shell("ip addr add 10.77.0.1/32 dev lo").await;
+    add_address(10).await;
+    let (files, directory) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let start = |name: &str, line: &str| Process::start(files.path(), name, line.split(' '));
+    let server = "server --bootstrap --listen-client=10.77.0.1:7301 --listen-peer=10.77.0.1:7302";
+    let _member = start(
+        "member",
+        &format!("{server} --data-dir={}/data", files.path().display()),
+    );
+    write(directory.path(), "db.hcl", r#"service { name = "db", port = 1 }"#);
+    let mut agent = start(
+        "agent",
+        &format!("agent --ttl=3s {ENDPOINTS} {}", directory.path().display()),
+    );
+    wait_for_instance("db", &["10.77.0.10:1"]).await;
+    agent.signal(Signal::STOP);
+    change_address(10, 20).await;
+    wait_for_instance("db", &["lapsed"]).await;
+    let client = Client::builder()
+        .endpoints(["10.77.0.1:7301".parse().unwrap()])
+        .build()
+        .unwrap();
+    assert_eq!(
+        next_live_endpoint(&client, "db", || agent.signal(Signal::CONT)).await,
+        "10.77.0.20:1"
+    );
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn guard_keeps_the_instances_of_a_silent_host_whose_clone_has_another_machine_id() {
+    if !is_isolated("guard_keeps_the_instances_of_a_silent_host_whose_clone_has_another_machine_id").await {
+        return;
+    }
+    let cluster = Cluster::start(1).await;
+    cluster.run_ok(&["guard", "raise", "--service=web"]).await;
+    let directory = new_directory(&cluster, "services");
+    write(&directory, "db.hcl", r#"service { name = "db", port = 1 }"#);
+    write(&directory, "web.hcl", r#"service { name = "web", port = 2 }"#);
+    shell("mount -t tmpfs none /etc; echo original >/etc/machine-id").await;
+    let original = agent(&cluster, "original", &directory, "--ttl=3s --address=192.0.2.1");
+    wait_for_log(&original, "registered default/web/").await;
+    stop(original).await;
+
+    shell("echo clone >/etc/machine-id").await;
+    fs::remove_file(directory.join("web.hcl")).unwrap();
+    let clone = agent(&cluster, "clone", &directory, "--ttl=3s --address=192.0.2.2");
+    wait_for_log(&clone, "registered default/db/").await;
+    eventually(SETTLED_WITHIN, "the guard keeps the instance", async || {
+        let output = cluster.run_ok(&["instances", "web"]).await;
+        ensure(output.contains("suspect"), output)
+    })
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
 async fn read_only_mount_protects_only_the_files_of_a_projected_volume() {
     if !is_isolated("read_only_mount_protects_only_the_files_of_a_projected_volume").await {
         return;
     }
     let cluster = Cluster::empty();
-    let volume = super::new_directory(&cluster, "volume");
+    let volume = new_directory(&cluster, "volume");
     fs::create_dir(volume.join("..1")).unwrap();
     for (name, file) in [("web", "..1/web.hcl"), ("open", "open.hcl")] {
         let text = format!(r#"service {{ name = "{name}", check {{ args = ["true"], interval = "1s" }} }}"#);

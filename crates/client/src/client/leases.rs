@@ -71,7 +71,7 @@ impl Client {
         secret: Option<&LeaseSecret>,
     ) -> Result<ClusterResponse<LeaseGranted>, Error> {
         let mut request = options.into_request(incarnation);
-        request.secret_hash = secret.map_or(0, |it| it.incarnation().get());
+        request.secret_hash = secret.map_or(0, |it| it.stored_hash().get());
         let send = |channel, request| async move { leases_client(channel).grant_lease(request).await };
         self.rpc.call(RequestKind::IdempotentWrite, request, send).await
     }

@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 
 use imbl::{OrdMap, OrdSet};
-use quorate_model::{Availability, Holder, InstanceKey, LogTime, Revision, ServiceKey, TokenId};
+use quorate_model::{Availability, Holder, Incarnation, InstanceKey, LogTime, Revision, ServiceKey, TokenId};
 
 use crate::largest_holder::RankedShares;
 
@@ -23,6 +23,8 @@ pub(crate) struct RetainedDrain {
     pub(crate) removed_at: Revision,
     /// The token of the lease of the instance.
     pub(crate) token: Option<TokenId>,
+    /// The stored hash of that lease, which identifies a holder whose owner or incarnation changes.
+    pub(crate) secret_hash: Option<Incarnation>,
 }
 
 /// The drains of a service, the oldest first.
@@ -110,6 +112,7 @@ mod tests {
             drains_until: None,
             removed_at: Revision::new(revision),
             token: token.map(TokenId::from_random),
+            secret_hash: None,
         }
     }
 

@@ -1,33 +1,26 @@
 //! Keeps the services of a directory registered.
 
-use std::{io, os::unix::ffi::OsStrExt as _, path, sync::Arc, time::Duration};
+use std::{io, path, sync::Arc, time::Duration};
 
-use quorate_client::{Error, LeaseOptions};
-use quorate_model::{Address, Consistency, LeaseTtl, Propagate, RemoveAfter};
+use quorate_client::Error;
+use quorate_model::{Consistency, LeaseTtl, Propagate};
 use quorate_prober::Trust;
 use tokio::{
     sync::watch,
     task::spawn_blocking,
     time::{sleep, timeout},
 };
-use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
-    Directory, Host, Log, exclusion,
-    registrar::{Registrar, Role, Seeds},
-    secret,
-    service::{Catalog, file_of, misses_check, to_name},
+    Directory, Host, exclusion,
+    identity::Identity,
+    registrar::{Registrar, Role},
+    service::{Catalog, file_of, misses_check},
     wrapper::STOP_WRITE_TIMEOUT,
 };
 
 /// The interval between scans of the directory. Unlike notifications, scans work on all file systems and through links.
 const SCAN_INTERVAL: Duration = Duration::from_millis(500);
-
-/// The time for which lapsed instances stay in the catalog, so that their drains outlast a reboot or an outage.
-const REMOVE_AFTER: Duration = Duration::from_secs(3_600);
-
-/// The part of the host name in the owner, which has 64 bytes.
-const OWNER_NAME_LEN_MAX: usize = 40;
 
 /// The settings of an agent.
 #[derive(Debug)]
@@ -82,6 +75,7 @@ impl Agent {
             claim: _claim,
         } = self;
         let AgentOptions { mut directory, ttl } = options;
+        let mut identity = Identity::new(identity);
         let mut registrar: Option<Registrar> = None;
         let work = async {
             // Errors are also printed while the cluster is down.
@@ -90,7 +84,7 @@ impl Agent {
             let (sender, catalogs) = watch::channel(read_catalog(&mut directory, &host));
             let register = async {
                 let (mut address, mut lost) = (host.find_address().await, Vec::new());
-                let lease = lease_options(&identity, &address, ttl, host.log);
+                let lease = identity.leases_at(&address, ttl, host.log);
                 let prober = host.prober(Trust::from_der(rustls_native_certs::load_native_certs().certs));
                 let registrar = registrar.insert(Registrar::new(&host, Role::Agent, address.clone(), lease, prober));
                 loop {
@@ -99,7 +93,7 @@ impl Agent {
                         next = host.next_address(&address, &mut lost) => next,
                     };
                     registrar.move_to(address.clone());
-                    registrar.replace_leases(lease_options(&identity, &address, ttl, host.log));
+                    registrar.replace_leases(identity.leases_at(&address, ttl, host.log));
                 }
             };
             tokio::select! {
@@ -200,29 +194,4 @@ async fn follow(mut directory: Directory, catalogs: &watch::Sender<Arc<Catalog>>
         }
         is_unreadable = scanned.is_err();
     }
-}
-
-/// The next process for the same directory gets the same leases. Other agents on this host, and hosts with the same
-/// name, get other leases, and are other owners.
-fn lease_options(directory: &path::Path, address: &Address, ttl: LeaseTtl, log: Log) -> (LeaseOptions, Seeds) {
-    let owner_at = |address: &Address| {
-        let place = xxh3_64(&[directory.as_os_str().as_bytes(), b" ", address.to_string().as_bytes()].concat());
-        format!("agent:{}:{place:016x}", to_name(&Host::name(), OWNER_NAME_LEN_MAX))
-    };
-    let owner = owner_at(address);
-    let options = LeaseOptions {
-        owner: owner.parse().ok(),
-        ttl,
-        remove_after: RemoveAfter::try_from(REMOVE_AFTER.max(Duration::from(ttl) * 2)).ok(),
-    };
-    // Other clients do not know the id of the machine, so they cannot take the incarnation before the first start.
-    let machine = Host::machine_id();
-    let seeds = Seeds {
-        identity: Some(format!("{owner} {ttl} {machine}")),
-        secret: secret::of_host(address, log),
-        earlier: (secret::of_earlier_addresses(address).into_iter())
-            .filter_map(|(address, seed)| Some((owner_at(&address).parse().ok()?, seed)))
-            .collect(),
-    };
-    (options, seeds)
 }

@@ -8,6 +8,7 @@ mod definition;
 mod directory;
 mod exclusion;
 mod host;
+mod identity;
 mod listeners;
 mod monitor;
 mod registrar;

@@ -5,14 +5,17 @@
 
 mod adoption;
 mod denial;
+mod earlier_owners;
 mod former_leases;
 mod leases;
 mod outdated;
+mod revival;
 mod unread;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     future::pending,
+    mem,
     ops::Range,
     sync::Arc,
     time::Duration,
@@ -30,8 +33,8 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-pub(crate) use self::leases::Seeds;
-use self::{leases::Leases, unread::Unread};
+pub(crate) use self::{earlier_owners::EarlierOwner, leases::Seeds};
+use self::{earlier_owners::ObservedLease, leases::Leases, unread::Unread};
 use crate::{
     Host, Log,
     monitor::Monitors,
@@ -63,12 +66,10 @@ pub(crate) struct Registrar {
     role: Role,
     log: Log,
     address: Address,
-    /// The address at the last adoption, which the instances have.
-    adopted_at: Address,
     leases: Arc<Leases>,
     renewals: JoinSet<()>,
-    /// The options and the seeds of the leases that replace these after the next complete pass.
-    next_leases: Option<(LeaseOptions, Seeds)>,
+    earlier_owners: Vec<EarlierOwner>,
+    observed: BTreeMap<LeaseId, ObservedLease>,
     /// The owner of the replaced leases.
     former_owner: Option<Owner>,
     monitors: Monitors,
@@ -153,33 +154,39 @@ fn last_verdict(instance: &ResolvedInstance, name: &CheckName) -> Option<Verdict
     (instance.liveness() == Liveness::Live || verdict == Verdict::Critical).then_some(verdict)
 }
 
+fn start_renewals(client: &Client, leases: &Arc<Leases>) -> JoinSet<()> {
+    let mut renewals = JoinSet::new();
+    renewals.spawn(client.clone().balance_without_end());
+    renewals.spawn(Arc::clone(leases).renew_without_end());
+    renewals
+}
+
 // === impl Registrar ===
 
 impl Registrar {
-    /// Registrars with the same lease options and identity continue the leases of each other.
+    /// Registrars with the same lease options and machine id continue the leases of each other.
     pub(crate) fn new(
         host: &Host,
         role: Role,
         address: Address,
-        (options, seeds): (LeaseOptions, Seeds),
+        (options, mut seeds): (LeaseOptions, Seeds),
         prober: ProbeClient,
     ) -> Self {
         let client = host.client.with_consistency(Consistency::Linearizable);
         let changed = Arc::new(Notify::new());
         let verify_interval = Duration::from(options.ttl);
+        let earlier_owners = mem::take(&mut seeds.earlier);
         let leases = Arc::new(Leases::new(client.clone(), options, seeds, Arc::clone(&changed)));
-        let mut renewals = JoinSet::new();
-        renewals.spawn(client.clone().balance_without_end());
-        renewals.spawn(Arc::clone(&leases).renew_without_end());
+        let renewals = start_renewals(&client, &leases);
         Self {
             client,
             role,
             log: host.log,
-            adopted_at: address.clone(),
             address,
             leases,
             renewals,
-            next_leases: None,
+            earlier_owners,
+            observed: BTreeMap::new(),
             former_owner: None,
             monitors: Monitors::new(prober, Arc::clone(&changed)),
             changed,
@@ -217,6 +224,9 @@ impl Registrar {
             if matches!(passed, Ok(()) | Err(Error::AccessDenied { .. })) {
                 Box::pin(self.report_denial(passed.is_err())).await;
             }
+            if passed.as_ref().err().is_none_or(is_refusal) {
+                _ = Box::pin(self.abandon_earlier_owners()).await;
+            }
             match passed {
                 Ok(()) if reported.take().is_some() => (self.log)("the cluster accepts requests again"),
                 Ok(()) => {}
@@ -231,19 +241,6 @@ impl Registrar {
                     continue;
                 }
             }
-            if let Some((options, seeds)) = self.next_leases.take() {
-                self.former_owner = self.leases.owner().cloned();
-                self.leases = Arc::new(Leases::new(
-                    self.client.clone(),
-                    options,
-                    seeds,
-                    Arc::clone(&self.changed),
-                ));
-                self.renewals = JoinSet::new();
-                self.renewals.spawn(self.client.clone().balance_without_end());
-                self.renewals.spawn(Arc::clone(&self.leases).renew_without_end());
-                continue;
-            }
             sleep(PASS_PAUSE).await;
             tokio::select! {
                 () = self.changed.notified() => {}
@@ -257,12 +254,6 @@ impl Registrar {
     pub(crate) fn move_to(&mut self, address: Address) {
         self.address = address;
         self.leases.set_lost(true);
-    }
-
-    /// Moves the instances to other leases. They are first registered on the current ones, which restores the drains
-    /// of expired instances.
-    pub(crate) fn replace_leases(&mut self, next: (LeaseOptions, Seeds)) {
-        self.next_leases = Some(next);
     }
 
     /// The generation of an instance, if it is on a lease of this process.
@@ -299,7 +290,8 @@ impl Registrar {
                 return Ok(Some(key.clone()));
             }
         }
-        Ok(None)
+        Box::pin(self.abandon_earlier_owners()).await?;
+        self.instance_of_earlier_owner().await
     }
 
     /// Waits until all members and watchers have applied `close`. Returns whether they have.
@@ -376,11 +368,6 @@ impl Registrar {
                 Ok(spec) => {
                     match Box::pin(self.resume(key, &spec, takeover)).await {
                         Ok(is_resumed) => resumed.extend(is_resumed.then(|| key.clone())),
-                        // The cluster responds, so the other services must not wait.
-                        Err(error @ Error::OutcomeUnknown { .. }) => {
-                            self.refuse(key, None, error.to_string());
-                            continue;
-                        }
                         Err(error) => {
                             self.note_error(key, error)?;
                             continue;
@@ -438,7 +425,12 @@ impl Registrar {
             return Ok(false);
         }
         let instance = self.instance(key).await?;
-        let is_taken = instance.is_some_and(|it| it.liveness() == Liveness::Live && !self.is_own(&it));
+        let last = self.homes.get(key).map(|number| self.leases.incarnation(*number));
+        let is_taken = instance.is_some_and(|it| {
+            it.liveness() == Liveness::Live
+                && !self.is_own(&it)
+                && (last.is_none() || it.spec().holder().incarnation != last)
+        });
         if is_taken {
             self.refuse(key, None, "another process has registered this id".to_owned());
         }
@@ -600,7 +592,12 @@ impl Registrar {
         if matches!(error.reason(), Some(Reason::NotFound | Reason::StaleGeneration)) {
             self.records.remove(key);
         } else if is_refusal(&error) {
-            self.refuse(key, error.reason(), error.to_string());
+            let mut message = error.to_string();
+            // The cluster advises a deregistration, which would end a drain.
+            if let Some(owner) = self.undecided_owners().find(|it| message.contains(it.as_str())) {
+                message = format!("the id belongs to {owner}, and is taken over when that agent misses a renewal");
+            }
+            self.refuse(key, error.reason(), message);
         } else {
             return Err(error);
         }

@@ -1,35 +1,26 @@
 //! The seed of the secret of an agent's leases, in a file that only its user can read.
 
 use std::{
-    cmp::Reverse,
     env,
-    fs::{DirBuilder, DirEntry, File},
+    fs::{DirBuilder, File},
     hash::{BuildHasher as _, RandomState},
     io::{self, Read as _, Write as _},
     os::unix::fs::{DirBuilderExt as _, MetadataExt as _},
     path::{Path, PathBuf},
 };
 
-use quorate_model::Address;
 use rustix::{
-    fs::{AtFlags, CWD, Mode, OFlags, Timespec, Timestamps, UTIME_NOW, utimensat},
+    fs::{Mode, OFlags},
     process::geteuid,
 };
 use tempfile::NamedTempFile;
-use xxhash_rust::xxh3::xxh3_64;
 
-use crate::{Host, Log};
+use crate::Log;
 
 /// The hexadecimal digits of a seed.
 const LEN: u64 = 32;
 
 const ENDING: &str = ".secret";
-
-/// The part of an address that fits into a file name.
-const ADDRESS_LEN_MAX: usize = 220;
-
-/// The most earlier addresses whose seeds are used. Each adds a request to a report.
-const EARLIER_MAX: usize = 8;
 
 /// A new seed. The key of the hasher has 128 bits from the operating system, which needs no `/dev`.
 pub(crate) fn random() -> String {
@@ -37,10 +28,9 @@ pub(crate) fn random() -> String {
     format!("{:016x}{:016x}", key.hash_one(0_u8), key.hash_one(1_u8))
 }
 
-/// The stored seed, or else one for this process alone.
-pub(crate) fn of_host(address: &Address, log: Log) -> String {
-    // Even an exact clone gets a secret of its own.
-    let name = format!("{}{:.ADDRESS_LEN_MAX$}{ENDING}", name_prefix(), address.to_string());
+/// The seed that is stored under this name. Without such a file, stores and returns `seed`.
+pub(crate) fn load_or_store(name: &str, seed: String, log: Log) -> String {
+    let name = format!("{name}{ENDING}");
     if let Some(path) = state_directory().map(|it| it.join(&name)).filter(|it| it.exists())
         && let Err(error) = read(&path)
     {
@@ -48,7 +38,7 @@ pub(crate) fn of_host(address: &Address, log: Log) -> String {
     }
     let problem = match state_directory() {
         None => "this user has no home directory".to_owned(),
-        Some(directory) => match read_or_create(&directory, &name) {
+        Some(directory) => match read_or_create(&directory, &name, &seed) {
             Ok(seed) => return seed,
             Err(error) => format!("{}: {error}", directory.display()),
         },
@@ -57,29 +47,17 @@ pub(crate) fn of_host(address: &Address, log: Log) -> String {
         "the secret of the leases is not stored, so a restart with a refused token cannot report it: {problem}; \
          set STATE_DIRECTORY to a writable directory"
     ));
-    random()
+    seed
 }
 
-/// The stored seeds of the other addresses that this host has had, the last used first.
-pub(crate) fn of_earlier_addresses(current: &Address) -> Vec<(Address, String)> {
-    let (prefix, entries) = (name_prefix(), state_directory().and_then(|it| it.read_dir().ok()));
-    let parse = |entry: DirEntry| {
+/// The valid files whose names have this prefix: the rest of the name, the seed, and the path.
+pub(crate) fn stored(prefix: &str) -> impl Iterator<Item = (String, String, PathBuf)> {
+    let entries = state_directory().and_then(|it| it.read_dir().ok());
+    entries.into_iter().flatten().flatten().filter_map(move |entry| {
         let name = entry.file_name().into_string().ok()?;
-        let address: Address = name.strip_prefix(&prefix)?.strip_suffix(ENDING)?.parse().ok()?;
-        Some((entry.metadata().ok()?.modified().ok()?, address, entry.path()))
-    };
-    let mut files: Vec<_> = entries.into_iter().flatten().flatten().filter_map(parse).collect();
-    files.sort_by_key(|(used_at, ..)| Reverse(*used_at));
-    (files.into_iter().filter(|(_, address, _)| address != current))
-        .filter_map(|(_, address, path)| Some((address, read(&path).ok()?)))
-        .take(EARLIER_MAX)
-        .collect()
-}
-
-/// The machine id tells a clone from a host that has moved.
-fn name_prefix() -> String {
-    let host = format!("{} {}", Host::name(), Host::machine_id());
-    format!("agent-{:016x}-", xxh3_64(host.as_bytes()))
+        let rest = name.strip_prefix(prefix)?.strip_suffix(ENDING)?;
+        Some((rest.to_owned(), read(&entry.path()).ok()?, entry.path()))
+    })
 }
 
 fn state_directory() -> Option<PathBuf> {
@@ -96,23 +74,12 @@ fn state_directory() -> Option<PathBuf> {
 }
 
 /// Replaces a file that is damaged, or that another user may know.
-fn read_or_create(directory: &Path, name: &str) -> io::Result<String> {
+fn read_or_create(directory: &Path, name: &str, seed: &str) -> io::Result<String> {
     let path = directory.join(name);
-    let is_missing = match read(&path) {
-        Ok(seed) => {
-            // The time only orders the earlier addresses.
-            let now = Timespec {
-                tv_sec: 0,
-                tv_nsec: UTIME_NOW,
-            };
-            let times = Timestamps {
-                last_access: now,
-                last_modification: now,
-            };
-            _ = utimensat(CWD, &path, &times, AtFlags::SYMLINK_NOFOLLOW);
-            return Ok(seed);
-        }
-        Err(error) => error.kind() == io::ErrorKind::NotFound,
+    let seed = match read(&path) {
+        Ok(stored) => return Ok(stored),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => seed.to_owned(),
+        Err(_) => random(),
     };
     // `sudo` may keep the home directory of its caller.
     let nearest = directory.ancestors().find_map(|it| it.metadata().ok());
@@ -121,18 +88,12 @@ fn read_or_create(directory: &Path, name: &str) -> io::Result<String> {
     }
     DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
     let mut file = NamedTempFile::new_in(directory)?;
-    file.write_all(random().as_bytes())?;
+    file.write_all(seed.as_bytes())?;
     file.as_file().sync_all()?;
-    // Agents of other directories may create the file at the same time.
-    let stored = if is_missing {
-        file.persist_noclobber(&path)
-    } else {
-        file.persist(&path)
-    };
-    match stored {
-        Err(failure) if failure.error.kind() != io::ErrorKind::AlreadyExists => Err(failure.error),
-        Ok(_) | Err(_) => read(&path),
-    }
+    file.persist(&path)?;
+    // The file of an earlier address is deleted soon.
+    _ = File::open(directory).and_then(|it| it.sync_all());
+    read(&path)
 }
 
 fn read(path: &Path) -> io::Result<String> {
@@ -162,6 +123,10 @@ mod tests {
     };
 
     use super::*;
+
+    fn read_or_create(directory: &Path, name: &str) -> io::Result<String> {
+        super::read_or_create(directory, name, &random())
+    }
 
     #[test]
     fn seed_is_random_and_stored_in_a_private_file() {

@@ -190,7 +190,7 @@ impl Wrapper {
         };
         let secret = secret::random();
         let seeds = Seeds {
-            identity: None,
+            machine: None,
             secret,
             earlier: Vec::new(),
         };

@@ -2999,7 +2999,8 @@ pub struct GrantLeaseRequest {
     #[prost(uint64, tag = "4")]
     pub remove_after_ms: u64,
     /// The hash of a secret for `ReportDenial`, for a holder whose incarnation is not that hash. It replaces the stored one,
-    /// and is never returned; 0 changes nothing. Ignored below feature level 4, and for unguarded leases.
+    /// and is never returned; 0 changes nothing. Ignored below feature level 4, and for unguarded leases. An expired
+    /// instance gets its drain back on any lease with the same hash.
     #[prost(uint64, tag = "5")]
     pub secret_hash: u64,
 }
@@ -3251,9 +3252,9 @@ pub struct ReportDenialRequest {
     /// The owner of the lease.
     #[prost(string, tag = "1")]
     pub owner: ::prost::alloc::string::String,
-    /// An unpredictable text of 32 bytes. The `incarnation` or the `secret_hash` of the lease must be the first 53 bits of
-    /// the SHA-256 hash of this text followed by the owner, or 1 if they are all zero. A report covers the newest 128 leases
-    /// with one `secret_hash`.
+    /// An unpredictable text of 32 bytes. The `secret_hash` of the lease must be the first 53 bits of the SHA-256 hash of
+    /// this text, or 1 if they are all zero. Or else its `incarnation` must be the same of this text followed by the owner.
+    /// A report covers the newest 128 leases with one `secret_hash`.
     #[prost(string, tag = "2")]
     pub secret: ::prost::alloc::string::String,
     /// The holder stops, and cannot repeat the report. It then also applies to a live lease, from its lapse on, and no guard

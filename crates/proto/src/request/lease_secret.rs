@@ -40,10 +40,19 @@ impl LeaseSecret {
         self.owner.as_ref()
     }
 
-    /// The hash: 53 bits, which all JSON parsers read exactly.
+    /// The hash for an incarnation. Readers see it, so the owner is its salt.
     pub fn incarnation(&self) -> Incarnation {
-        let owner = self.owner().map_or("", Owner::as_str);
-        let bits = u64::from_be_bytes(hash(&[self.text.as_bytes(), owner.as_bytes()].concat()));
+        self.salted_hash(self.owner().map_or("", Owner::as_str))
+    }
+
+    /// The hash that is stored with a lease. It stays the same when the owner changes.
+    pub fn stored_hash(&self) -> Incarnation {
+        self.salted_hash("")
+    }
+
+    /// 53 bits, which all JSON parsers read exactly.
+    fn salted_hash(&self, salt: &str) -> Incarnation {
+        let bits = u64::from_be_bytes(hash(&[self.text.as_bytes(), salt.as_bytes()].concat()));
         Incarnation::new(NonZeroU64::new(bits >> 11).unwrap_or(NonZeroU64::MIN))
     }
 }
@@ -86,8 +95,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn incarnation_is_the_documented_hash() {
+    fn hashes_are_the_documented_ones() {
         let secret = LeaseSecret::new("pod".parse().ok(), b"seed");
         assert_eq!(secret.incarnation().get(), 4_426_981_787_245_111);
+        assert_eq!(secret.stored_hash().get(), 2_784_600_146_687_471);
     }
 }

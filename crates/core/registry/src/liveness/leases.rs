@@ -320,12 +320,12 @@ impl CallerRegistry {
 
     /// Makes the reported checks of the lapsed leases of a holder critical. Returns whether that needed a log entry.
     ///
-    /// Needs no token, so `proven` must be derived from the secret in the request. The local view is sufficient, because
+    /// Needs no token, so the hashes must be derived from the secret in the request. The local view is sufficient, because
     /// the holder repeats the request. A holder that `stops` cannot, so it also abandons its live leases.
     pub async fn report_denial(
         &self,
         owner: Option<&Owner>,
-        proven: Incarnation,
+        (incarnation, stored): (Incarnation, Incarnation),
         named: Option<LeaseId>,
         stops: bool,
         time_left: Duration,
@@ -334,9 +334,13 @@ impl CallerRegistry {
         if stops {
             self.shared.reader.barrier(&deadline).await?;
         }
-        let ids = self.shared.consensus.view().leases_of_report(owner, proven, named);
+        let ids = self
+            .shared
+            .consensus
+            .view()
+            .leases_of_report(owner, (incarnation, stored), named);
         let mut value = false;
-        for id in ids {
+        for (id, proven) in ids {
             // One secret can cover 32,768 instances, so other callers get their turn between its leases.
             yield_now().await;
             let state = self.shared.consensus.view();

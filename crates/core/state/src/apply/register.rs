@@ -55,7 +55,7 @@ fn create(state: &mut State, key: &InstanceKey, request: &RegisterRequest<'_>, s
     let lease = resolve_lease(state, &source, request)?;
     let now = state.revision();
     let checks = check_rules::with_initial_health(spec.checks(), Box::default());
-    let drain = (state.take_retained_drain(key)).filter(|drain| drain.holder == *spec.holder());
+    let drain = state.take_retained_drain(key, spec.holder(), lease);
     let event = state.put(Instance::new(InstanceParts {
         key: key.clone(),
         spec,

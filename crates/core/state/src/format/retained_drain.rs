@@ -18,6 +18,7 @@ pub(crate) struct RetainedDrainV1 {
     drains_until_ms: Option<u64>,
     removed_at: u64,
     token: Option<u64>,
+    secret_hash: Option<u64>,
 }
 
 impl From<&RetainedDrain> for ObjectV1 {
@@ -30,6 +31,7 @@ impl From<&RetainedDrain> for ObjectV1 {
             drains_until_ms: drain.drains_until.map(LogTime::as_ms),
             removed_at: drain.removed_at.get(),
             token: drain.token.map(TokenId::get),
+            secret_hash: drain.secret_hash.map(Incarnation::get),
         })
     }
 }
@@ -48,6 +50,7 @@ impl TryFrom<RetainedDrainV1> for RetainedDrain {
             drains_until: drain.drains_until_ms.map(LogTime::from_ms),
             removed_at: Revision::new(drain.removed_at),
             token: drain.token.map(TokenId::try_from).transpose()?,
+            secret_hash: drain.secret_hash.map(Incarnation::try_from).transpose()?,
         })
     }
 }

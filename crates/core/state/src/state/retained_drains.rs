@@ -1,6 +1,6 @@
 //! Changes of the retained drains. Each change also updates the state hash.
 
-use quorate_model::{Availability, FeatureLevel, Instance, InstanceKey};
+use quorate_model::{Availability, FeatureLevel, Holder, Instance, InstanceKey, LeaseId};
 
 use super::State;
 use crate::{
@@ -20,14 +20,22 @@ impl State {
                 drains_until: instance.drains_until(),
                 removed_at: self.revision(),
                 token: self.lease_token_of(instance),
+                secret_hash: instance.lease().and_then(|id| self.lease(id)?.secret_hash()),
             });
         }
     }
 
-    pub(crate) fn take_retained_drain(&mut self, key: &InstanceKey) -> Option<RetainedDrain> {
+    /// Ends the drain of an id. Returns it if the new registration has its holder, or a lease with its secret.
+    pub(crate) fn take_retained_drain(
+        &mut self,
+        key: &InstanceKey,
+        holder: &Holder,
+        lease: Option<LeaseId>,
+    ) -> Option<RetainedDrain> {
         let drain = self.retained_drains.remove(key)?;
         self.remove_from_hash(&ObjectV1::from(&drain));
-        Some(drain)
+        let hash = lease.and_then(|id| self.lease(id)?.secret_hash());
+        (drain.holder == *holder || (hash.is_some() && hash == drain.secret_hash)).then_some(drain)
     }
 
     /// Returns false if there is nothing to retain, or the id has a drain already.

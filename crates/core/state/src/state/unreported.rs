@@ -57,10 +57,20 @@ impl State {
         self.leases.of_holder(owner, proven).chain(further).collect()
     }
 
-    /// The ids of the leases that a report covers. This examines no instance.
-    pub fn leases_of_report(&self, owner: Option<&Owner>, proven: Incarnation, named: Option<LeaseId>) -> Vec<LeaseId> {
-        let records = self.reported_leases(owner, proven, named);
-        records.into_iter().map(|record| record.lease().id).collect()
+    /// The leases that a report covers, each with the hash that proves it. This examines no instance.
+    pub fn leases_of_report(
+        &self,
+        owner: Option<&Owner>,
+        (incarnation, stored): (Incarnation, Incarnation),
+        named: Option<LeaseId>,
+    ) -> Vec<(LeaseId, Incarnation)> {
+        let by_incarnation = (self.reported_leases(owner, incarnation, named).into_iter())
+            .filter(|it| it.lease().incarnation == incarnation)
+            .map(|it| (it.lease().id, incarnation));
+        let by_stored = (self.reported_leases(owner, stored, named).into_iter())
+            .filter(|it| it.secret_hash() == Some(stored) && it.lease().incarnation != incarnation)
+            .map(|it| (it.lease().id, stored));
+        by_incarnation.chain(by_stored).collect()
     }
 
     /// The lapsed leases of a holder that its denial would change, each with the revision of its lapse.

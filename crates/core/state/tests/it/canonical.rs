@@ -85,6 +85,8 @@ fn retained_drain(instance: &InstanceParts, removed_at: u64, token: Option<Token
         .optional(instance.drains_until, |bytes, until| bytes.number(until.as_ms()))
         .number(removed_at)
         .optional(token, |bytes, token| bytes.number(token.get()))
+        // The model has no secrets.
+        .optional(None, Canonical::number)
 }
 
 fn role(role: &Role) -> Canonical {

@@ -3,13 +3,10 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use quorate_client::{Error, LeaseState, Lifetime, Reason, RegisterOptions, Write};
-use quorate_model::{
-    Availability, CheckOutput, InstanceKey, InstanceSpec, LeaseId, Liveness, ResolvedInstance, SpecParts, Takeover,
-    Verdict,
-};
+use quorate_model::{InstanceKey, InstanceSpec, LeaseId, Liveness, ResolvedInstance, SpecParts, Takeover};
 use tokio::time::timeout;
 
-use super::{Record, Registrar, Role, leases::SKIPPED_MAX};
+use super::{Record, Registrar, Role, earlier_owners::has_missed_renewal, leases::SKIPPED_MAX};
 use crate::service::Service;
 
 // === impl Registrar ===
@@ -44,13 +41,12 @@ impl Registrar {
         }
         if self.role == Role::Agent && self.leases.ids().is_empty() {
             // The renewals have not begun yet.
-            let clearing = Box::pin(self.clear_former_leases(&records));
-            _ = timeout(Duration::from(self.leases.ttl()) / 3, clearing).await;
+            let limit = Duration::from(self.leases.ttl()) / 3;
+            _ = timeout(limit, Box::pin(self.clear_former_leases(&records))).await;
             Box::pin(self.abandon_all_but(&ids)).await?;
         }
         *self.leases.by_number() = ids;
         self.leases.set_lost(false);
-        self.adopted_at = self.address.clone();
         self.records = records;
         self.refusals.clear();
         Ok(())
@@ -72,7 +68,7 @@ impl Registrar {
         }
     }
 
-    /// A predecessor with another TTL, token or address has other leases, on which a guard would keep its deleted services.
+    /// A predecessor with another TTL or token has other leases, on which a guard would keep its deleted services.
     async fn abandon_all_but(&self, ids: &BTreeMap<usize, LeaseId>) -> Result<(), Error> {
         // These leases have another secret during the report, so that an interruption leaves them guarded.
         let (usual, temporary) = (self.leases.secret(0), self.leases.secret(1));
@@ -122,8 +118,8 @@ impl Registrar {
         Ok(instance.filter(|it| !self.is_own(it)))
     }
 
-    /// If the last lease of an instance is out of use, registers the instance with that incarnation and a TTL of its own.
-    /// Only that incarnation gets a retained drain back, which then stays on the next lease.
+    /// If the last lease of a wrapper is out of use, registers the instance with that incarnation and a TTL of its own.
+    /// Only that incarnation gets a retained drain back, which then stays on the next lease. An agent has its secret for that.
     ///
     /// No report of a denial covers the lease of that TTL, so the same revision moves the instance to its next lease.
     /// Returns whether it has registered the instance.
@@ -133,7 +129,7 @@ impl Registrar {
         spec: &InstanceSpec,
         takeover: Takeover,
     ) -> Result<bool, Error> {
-        let home = self.homes.get(key).copied();
+        let home = self.homes.get(key).copied().filter(|_| self.role == Role::Wrapper);
         let Some(home) = home.filter(|it| !self.leases.by_number().contains_key(it)) else {
             return Ok(false);
         };
@@ -193,10 +189,7 @@ impl Registrar {
             (Role::Wrapper, Some(_)) => {
                 !self.has_enabled && instance.spec().endpoints().as_slice()[0].address == self.address
             }
-            (Role::Agent, Some(lease)) => {
-                let state = self.lease_state(lease).await;
-                state.is_ok_and(|it| it.renewed_ago > Some(Duration::from(it.lease.ttl) / 2))
-            }
+            (Role::Agent, Some(lease)) => self.lease_state(lease).await.is_ok_and(|it| has_missed_renewal(&it)),
         };
         if is_replaced {
             Takeover::Allowed
@@ -208,46 +201,9 @@ impl Registrar {
     pub(super) async fn lease_state(&self, id: LeaseId) -> Result<LeaseState, Error> {
         Ok(self.client.get_lease(id).await?.value)
     }
-
-    /// A renewal returns the instances of a lapsed lease with their last results. After a reboot or a move these are
-    /// wrong, so they are replaced first.
-    pub(super) async fn replace_outdated_results(&self, keys: &[InstanceKey]) -> Result<(), Error> {
-        let mut writes = Vec::new();
-        for key in keys {
-            let (name, id) = (&key.service, &key.id);
-            let Some(service) = self.catalog.services.get(key) else {
-                // Its file may be invalid, and a deregistration would end its drain.
-                let keeps_drain = !self.defined.unread_files.is_empty()
-                    && (self.instance(key).await?).is_some_and(|it| it.availability() != Availability::Enabled);
-                if !keeps_drain {
-                    writes.push((key.clone(), Write::deregister(name.clone(), id.clone(), None)));
-                }
-                continue;
-            };
-            for check in service.active_checks() {
-                let waiting = || {
-                    (
-                        Verdict::Critical,
-                        CheckOutput::from_lossy("not run since the agent has started or moved"),
-                    )
-                };
-                let has_moved = service.uses_host_address && self.adopted_at != self.address;
-                let result = self
-                    .monitors
-                    .result(check)
-                    .filter(|_| !service.is_incomplete() && !has_moved);
-                let result = result.unwrap_or_else(waiting);
-                let write = Write::report_check(name.clone(), id.clone(), None, check.name.clone(), result);
-                writes.push((key.clone(), write));
-            }
-        }
-        // A refused report is of a check that the earlier definition did not have.
-        let errors = self.write(writes).await.into_iter().filter_map(|(_, it)| it.err());
-        errors.into_iter().find(|it| !super::is_refusal(it)).map_or(Ok(()), Err)
-    }
 }
 
 /// A lease is hidden from a token that has lost the rule for one of its instances.
-fn is_ended_or_hidden(error: &Error) -> bool {
+pub(super) fn is_ended_or_hidden(error: &Error) -> bool {
     matches!(error, Error::AccessDenied { .. }) || error.reason() == Some(Reason::LeaseNotFound)
 }

@@ -78,15 +78,10 @@ impl Registrar {
         Instant::now() < self.denial_reports.end || self.refusals.values().any(Refusal::is_denial)
     }
 
-    /// An agent has one secret for each address, and a wrapper one for each lease number that it may have used.
+    /// An agent has one secret, and a wrapper one for each lease number that it may have used.
     fn secrets(&self) -> Vec<LeaseSecret> {
         if self.role == Role::Agent {
-            return self
-                .leases
-                .shared_secret()
-                .into_iter()
-                .chain(self.leases.earlier_secrets())
-                .collect();
+            return vec![self.leases.secret(0)];
         }
         let last = self.leases.by_number().keys().next_back().copied();
         let highest = self.homes.values().copied().chain(last).fold(1, usize::max);

@@ -11,12 +11,14 @@ use std::{
 };
 
 use quorate_client::{Client, Error, LeaseOptions, LeaseSecret, Reason};
-use quorate_model::{ClusterId, Epoch, Incarnation, LeaseId, LeaseTtl, Owner, Renewal};
+use quorate_model::{ClusterId, Epoch, Incarnation, Lease, LeaseId, LeaseTtl, Owner, Renewal};
 use tokio::{
     sync::Notify,
     time::{Instant, sleep_until, timeout},
 };
 use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::EarlierOwner;
 
 /// The interval between attempts after a failed renewal.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -26,11 +28,10 @@ pub(super) const SKIPPED_MAX: usize = 64;
 
 /// The sources of the incarnations of leases, and of the proof for a denial.
 pub(crate) struct Seeds {
-    /// Outlasts the process. Without it, each incarnation is the hash of a secret.
-    pub(crate) identity: Option<String>,
+    /// The machine id of an agent, which outlasts the process. Without it, each incarnation is the hash of a secret.
+    pub(crate) machine: Option<String>,
     pub(crate) secret: String,
-    /// The owners that an agent had at other addresses, each with the seed of its secret.
-    pub(crate) earlier: Vec<(Owner, String)>,
+    pub(crate) earlier: Vec<EarlierOwner>,
 }
 
 /// Hides the secret.
@@ -40,7 +41,7 @@ impl fmt::Debug for Seeds {
     }
 }
 
-/// Numbered leases. The same options and identity lead to the same leases, also in another process.
+/// Numbered leases. The same options and machine id lead to the same leases, also in another process.
 #[derive(Debug)]
 pub(super) struct Leases {
     client: Client,
@@ -52,9 +53,15 @@ pub(super) struct Leases {
     changed: Arc<Notify>,
 }
 
-fn derive_secret(number: usize, owner: Option<&Owner>, seed: &str) -> LeaseSecret {
-    let seed = format!("{number} {} {seed}", owner.map_or("", Owner::as_str));
-    LeaseSecret::new(owner.cloned(), seed.as_bytes())
+pub(super) fn derive_secret(number: usize, owner: Option<&Owner>, seed: &str) -> LeaseSecret {
+    LeaseSecret::new(owner.cloned(), format!("{number} {seed}").as_bytes())
+}
+
+/// Must stay the same in all versions, so that an upgraded agent gets its leases.
+fn agent_incarnation(owner: Option<&Owner>, ttl: LeaseTtl, machine: &str, number: usize) -> Incarnation {
+    let identity = format!("{} {ttl} {machine}", owner.map_or("", Owner::as_str));
+    let hash = xxh3_64_with_seed(identity.as_bytes(), number as u64);
+    Incarnation::try_from(hash.max(1)).expect("it is not zero")
 }
 
 // === impl Leases ===
@@ -92,28 +99,33 @@ impl Leases {
         self.is_lost.store(is_lost, Ordering::Relaxed);
     }
 
-    /// The secret with this number. All leases with an identity have the first one.
+    /// The secret with this number. All leases of an agent have the first one.
     pub(super) fn secret(&self, number: usize) -> LeaseSecret {
         derive_secret(number, self.owner(), &self.seeds.secret)
     }
 
-    /// The secrets of the leases at the earlier addresses of this host.
-    pub(super) fn earlier_secrets(&self) -> impl Iterator<Item = LeaseSecret> {
-        (self.seeds.earlier.iter()).map(|(owner, seed)| derive_secret(0, Some(owner), seed))
+    pub(super) fn seed(&self) -> &str {
+        &self.seeds.secret
     }
 
     /// The secret whose hash the cluster stores with each lease.
     pub(super) fn shared_secret(&self) -> Option<LeaseSecret> {
-        self.seeds.identity.is_some().then(|| self.secret(0))
+        self.seeds.machine.is_some().then(|| self.secret(0))
     }
 
-    /// Must stay the same in all versions for an identity, so that an upgraded agent gets its leases.
     pub(super) fn incarnation(&self, number: usize) -> Incarnation {
-        let Some(identity) = &self.seeds.identity else {
-            return self.secret(number).incarnation();
-        };
-        let hash = xxh3_64_with_seed(identity.as_bytes(), number as u64);
-        Incarnation::try_from(hash.max(1)).expect("it is not zero")
+        match &self.seeds.machine {
+            Some(machine) => agent_incarnation(self.owner(), self.ttl(), machine, number),
+            None => self.secret(number).incarnation(),
+        }
+    }
+
+    /// Whether an agent with the id of this machine has created the lease.
+    pub(super) fn is_of_this_machine(&self, lease: &Lease) -> bool {
+        self.seeds.machine.as_ref().is_some_and(|machine| {
+            (0..SKIPPED_MAX)
+                .any(|it| agent_incarnation(lease.owner.as_ref(), lease.ttl, machine, it) == lease.incarnation)
+        })
     }
 
     pub(super) fn ttl(&self) -> LeaseTtl {

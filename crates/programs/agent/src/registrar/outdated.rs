@@ -12,7 +12,7 @@ use super::{Origin, Registrar, is_refusal, unread::is_added};
 use crate::service::{CheckKind, Service};
 
 /// The registered checks whose results come from this process.
-fn reported_checks(instance: &ResolvedInstance) -> Vec<(CheckName, Health)> {
+pub(super) fn reported_checks(instance: &ResolvedInstance) -> Vec<(CheckName, Health)> {
     let checks = instance
         .instance
         .checks()
@@ -89,7 +89,7 @@ impl Registrar {
     }
 
     /// Whether the local checks cannot decide the health of the registered instance.
-    fn is_outdated(&self, instance: &ResolvedInstance, wanted: &Service) -> bool {
+    pub(super) fn is_outdated(&self, instance: &ResolvedInstance, wanted: &Service) -> bool {
         let mut endpoints = wanted.parts.endpoints.as_slice().to_vec();
         if wanted.uses_host_address {
             endpoints[0].address = self.address.clone();

@@ -139,7 +139,8 @@ impl leases_server::Leases for LeasesService {
         let stops = message.stops;
         let named = (message.lease_id != 0).then_some(LeaseId::new(message.lease_id));
         let secret = LeaseSecret::try_from(message)?;
-        let call = registry.report_denial(secret.owner(), secret.incarnation(), named, stops, time_left);
+        let hashes = (secret.incarnation(), secret.stored_hash());
+        let call = registry.report_denial(secret.owner(), hashes, named, stops, time_left);
         let result = call.await.map_err(status)?;
         Ok(Response::new(pb::ReportDenialResponse {
             header: Some(response::header(result.header)),

@@ -275,7 +275,16 @@ fn leases_of_a_stored_hash_are_examined_one_by_one() {
     let ids = [node.state.revision().get(), lease].map(LeaseId::new);
     let_lapse(&mut node, lease);
     let (state, hash) = (&node.state, 7_u64.try_into().expect("valid"));
-    assert_eq!(state.leases_of_report(None, hash, None), ids);
+    assert_eq!(
+        state.leases_of_report(None, (hash, hash), None),
+        ids.map(|id| (id, hash))
+    );
+    let incarnation = 1_u64.try_into().expect("valid");
+    assert_eq!(
+        state.leases_of_report(None, (hash, incarnation), None),
+        [],
+        "each hash proves only its own field"
+    );
     assert_eq!(ids.map(|id| state.lapses_to_deny(None, hash, Some(id)).len()), [0, 1]);
 }
 

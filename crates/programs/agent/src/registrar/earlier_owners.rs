@@ -1,0 +1,176 @@
+//! Abandons the leases that an agent had at other addresses, so that no guard keeps their remaining instances.
+//!
+//! An exact clone of a host has the same evidence as a host that has moved. So a lease that is still renewed is left
+//! alone, and each stored secret is used only once.
+
+use std::{fmt, fs, mem, path::PathBuf, sync::Arc, time::Duration};
+
+use quorate_client::{Error, LeaseOptions, LeaseState};
+use quorate_model::{InstanceKey, Lease, Owner};
+use tokio::time::Instant;
+
+use super::{
+    Registrar, Seeds,
+    adoption::is_ended_or_hidden,
+    former_leases::LEASES_MAX,
+    is_refusal,
+    leases::{Leases, derive_secret},
+    start_renewals,
+};
+
+/// The most earlier owners that wait for their report. The next start finds the files of further ones.
+const OWNERS_MAX: usize = 8;
+
+/// Enough reads to find a missed renewal before the lapse.
+const READS_PER_TTL: u32 = 6;
+
+/// A lease that is renewed in this many reads belongs to a running agent. Unlike a time, a count excludes outages.
+const READS_MAX: u32 = 2 * READS_PER_TTL;
+
+/// The owner that an agent had at another address, with the seed of its secret.
+pub(crate) struct EarlierOwner {
+    pub(crate) owner: Owner,
+    pub(crate) seed: String,
+    pub(crate) file: Option<PathBuf>,
+}
+
+/// A lease of another owner with the name and the machine id of this host, which holds a defined id.
+#[derive(Debug)]
+pub(super) struct ObservedLease {
+    lease: Lease,
+    reads: u32,
+    /// Absent once the lease is abandoned.
+    read_at: Option<Instant>,
+}
+
+pub(super) fn has_missed_renewal(state: &LeaseState) -> bool {
+    state.lapsed || state.renewed_ago > Some(Duration::from(state.lease.ttl) / 2)
+}
+
+// === impl EarlierOwner ===
+
+/// Hides the seed.
+impl fmt::Debug for EarlierOwner {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.owner.fmt(f)
+    }
+}
+
+// === impl Registrar ===
+
+impl Registrar {
+    /// Continues with the leases of another address. The current leases are never renewed again, because that would
+    /// return their lapsed instances with the lost address.
+    pub(crate) fn replace_leases(&mut self, (options, mut seeds): (LeaseOptions, Seeds)) {
+        self.former_owner = self.leases.owner().cloned();
+        let former = self.former_owner.clone().map(|owner| EarlierOwner {
+            owner,
+            seed: self.leases.seed().to_owned(),
+            file: None,
+        });
+        let unstored = mem::replace(&mut self.earlier_owners, mem::take(&mut seeds.earlier));
+        for earlier in unstored.into_iter().chain(former) {
+            let is_known = self.earlier_owners.iter().any(|it| it.owner == earlier.owner);
+            if !is_known && Some(&earlier.owner) != options.owner.as_ref() {
+                self.earlier_owners.push(earlier);
+            }
+        }
+        self.earlier_owners.truncate(OWNERS_MAX);
+        self.observed
+            .retain(|_, it| it.lease.owner != options.owner && it.read_at.is_some());
+        self.leases = Arc::new(Leases::new(
+            self.client.clone(),
+            options,
+            seeds,
+            Arc::clone(&self.changed),
+        ));
+        self.renewals = start_renewals(&self.client, &self.leases);
+    }
+
+    pub(super) fn observe(&mut self, lease: Lease) {
+        if self.leases.is_of_this_machine(&lease) && self.observed.len() < LEASES_MAX {
+            self.observed.insert(
+                lease.id,
+                ObservedLease {
+                    lease,
+                    reads: 0,
+                    read_at: Some(Instant::now()),
+                },
+            );
+        }
+    }
+
+    /// The owners that may be predecessors, or may still be running.
+    pub(super) fn undecided_owners(&self) -> impl Iterator<Item = &Owner> {
+        self.observed
+            .values()
+            .filter_map(|it| it.read_at.and(it.lease.owner.as_ref()))
+    }
+
+    /// The next call continues after an error.
+    pub(super) async fn abandon_earlier_owners(&mut self) -> Result<(), Error> {
+        let is_due = |it: &&ObservedLease| it.read_at.is_some_and(|at| at <= Instant::now());
+        let due: Vec<_> = self
+            .observed
+            .values()
+            .filter(is_due)
+            .map(|it| it.lease.clone())
+            .collect();
+        for lease in due {
+            match self.abandon_if_silent(&lease).await {
+                Err(error) if is_refusal(&error) || is_ended_or_hidden(&error) => _ = self.observed.remove(&lease.id),
+                result => result?,
+            }
+        }
+        while let Some(earlier) =
+            (self.earlier_owners.iter()).find(|it| self.undecided_owners().all(|owner| *owner != it.owner))
+        {
+            let owner = earlier.owner.clone();
+            match self
+                .client
+                .abandon_leases(derive_secret(0, Some(&owner), &earlier.seed))
+                .await
+            {
+                Err(error) if error.is_retryable() || !is_refusal(&error) => return Err(error),
+                // An older cluster refuses the report, and has not stored the hash either.
+                Ok(()) | Err(_) => self.forget_owner(Some(&owner)),
+            }
+        }
+        Ok(())
+    }
+
+    async fn abandon_if_silent(&mut self, lease: &Lease) -> Result<(), Error> {
+        let is_silent = has_missed_renewal(&self.lease_state(lease.id).await?);
+        if is_silent {
+            self.client.abandon_leases(self.share_secret(lease).await?).await?;
+        }
+        if let Some(observed) = self.observed.get_mut(&lease.id) {
+            observed.reads += 1;
+            observed.read_at = (!is_silent).then(|| Instant::now() + Duration::from(lease.ttl) / READS_PER_TTL);
+            if !is_silent && observed.reads >= READS_MAX {
+                self.observed.remove(&lease.id);
+                self.forget_owner(lease.owner.as_ref());
+            }
+        }
+        Ok(())
+    }
+
+    fn forget_owner(&mut self, owner: Option<&Owner>) {
+        let forgotten = self.earlier_owners.extract_if(.., |it| Some(&it.owner) == owner);
+        for file in forgotten.filter_map(|it| it.file) {
+            _ = fs::remove_file(file);
+        }
+    }
+
+    /// An instance that stays in responses until the lease of an earlier owner lapses.
+    pub(super) async fn instance_of_earlier_owner(&self) -> Result<Option<InstanceKey>, Error> {
+        for id in self.observed.keys() {
+            match self.lease_state(*id).await {
+                Ok(mut state) if !state.lapsed && !state.instances.is_empty() => return Ok(state.instances.pop()),
+                Err(error) if !is_ended_or_hidden(&error) => return Err(error),
+                Ok(_) | Err(_) => {}
+            }
+        }
+        Ok(None)
+    }
+}
