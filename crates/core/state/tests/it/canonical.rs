@@ -86,7 +86,7 @@ fn retained_drain(instance: &InstanceParts, removed_at: u64, token: Option<Token
         .number(removed_at)
         .optional(token, |bytes, token| bytes.number(token.get()))
         // The model has no secrets.
-        .optional(None, Canonical::number)
+        .optional(None::<u64>, Canonical::number)
 }
 
 fn role(role: &Role) -> Canonical {
