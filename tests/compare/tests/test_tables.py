@@ -11,7 +11,7 @@ from unittest import mock
 
 ROOT = Path(__file__).resolve().parents[3]
 PAGE = (ROOT / "docs/benchmarks.md").read_text(encoding="utf-8")
-SETUP = {"Commit": "`0123abcd`"}
+SETUP = "7 CPUs"
 
 bench = sys.modules["bench"] = types.ModuleType("bench")
 bench.__file__ = str(ROOT / "deploy/bench/run")
@@ -83,20 +83,19 @@ class Rewrite(unittest.TestCase):
         self.assertEqual(table.splitlines()[-1], "| none | 0 | 0 |")
 
     def test_page_has_markers_for_all_tables_and_keeps_its_other_text(self):
-        full = bench.rewrite(PAGE, SETUP, measured(*bench.TABLES))
-        self.assertNotIn(bench.NOT_MEASURED, full)
-        self.assertIn("- **Commit:** `0123abcd`\n- **Other systems:** etcd 1.2.3, ZooKeeper 1.2.3, Consul 1.2.3", full)
-        self.assertEqual(full.count("<!-- begin "), len(bench.TABLES) + len(bench.SEPARATE) + 1)
-        self.assertEqual(bench.rewrite(full, SETUP, measured(*bench.TABLES)), full)
+        full = bench.rewrite(PAGE, SETUP, 10, measured(*bench.TABLES))
+        self.assertIn("\nOne run; windows of 20 and 10 s; 7 CPUs; etcd 1.2.3.\n", full)
+        self.assertEqual(full.count("<!-- begin "), len(bench.TABLES) + len(bench.SEPARATE))
+        self.assertEqual(bench.rewrite(full, SETUP, 10, measured(*bench.TABLES)), full)
         replaced = bench.replace_part("a <!-- begin x -->old<!-- end x --> b", "x", "new")
         self.assertEqual(replaced, "a <!-- begin x -->\n\nnew\n\n<!-- end x --> b")
 
-    def test_tables_of_another_run_are_emptied(self):
-        full = bench.rewrite(PAGE, SETUP, measured(*bench.TABLES))
-        page = bench.rewrite(full, {"Commit": "`4567cdef`"}, measured("key-memory"))
-        self.assertEqual(page.count(bench.NOT_MEASURED), len(bench.TABLES) - 1)
-        self.assertNotIn("0123abcd", page)
-        self.assertIn("- **Commit:** `4567cdef`\n- **Other systems:** etcd 1.2.3\n", page)
+    def test_tables_of_another_run_keep_their_own_setup(self):
+        full = bench.rewrite(PAGE, SETUP, 10, measured(*bench.TABLES))
+        results = bench.Results({"memory-keys-500000": {"quorate": [1, 2], "etcd": [3, 4]}}, {"etcd": "9.9.9"})
+        page = bench.rewrite(full, "9 CPUs", 10, {"key-memory": results})
+        self.assertEqual(bench.replace_part(page, "key-memory", ""), bench.replace_part(full, "key-memory", ""))
+        self.assertIn("\nMedians of 2 rounds; 9 CPUs; etcd 9.9.9.\n", page)
 
     def test_details_come_from_one_stage_and_a_table_without_peers_has_no_ratio(self):
         rows = [bench.Row(f"overwrites, {name}", name, "MiB", ()) for name in ["a", "b"]]
@@ -108,22 +107,20 @@ class Rewrite(unittest.TestCase):
         self.assertLessEqual({"--stages=overwrites", "--repeats=5"}, set(compare.call_args.args))
         self.assertEqual(table, "| Measurement | Quorate |\n|---|---|\n| a | 1.00 MiB |\n| b | 2.00 MiB |")
 
-    def test_missing_marker_missing_figure_and_second_version_are_errors(self):
-        newer = {"writes": results_of(bench.TABLES["writes"].rows, "1.2.4")}
+    def test_missing_marker_and_missing_figure_are_errors(self):
         for page, results, message in [
-            (PAGE.replace("<!-- end dns -->", ""), measured("memory"), "<!-- end dns -->"),
+            (PAGE.replace("<!-- end dns -->", ""), measured("dns"), "<!-- end dns -->"),
             (PAGE, {"memory": bench.Results()}, "no figure 'memory-100000' for quorate, etcd"),
-            (PAGE, measured("memory") | newer, "etcd 1.2.3 and 1.2.4"),
         ]:
             with self.subTest(message), self.assertRaisesRegex(bench.RunError, message):
-                bench.rewrite(page, SETUP, results)
+                bench.rewrite(page, SETUP, 10, results)
 
     def test_partial_failures_replace_only_their_part(self) -> None:
         results = results_of(bench.PARTIAL)
         for row in bench.PARTIAL:
             results.figures[f"{row.key}, returned"] = {"quorate": [1], "etcd": [0]}
             results.figures[f"{row.key}, acknowledged"] = {"quorate": [99.75], "etcd": [0]}
-        measurements = mock.patch.multiple(bench, measure_clusters=lambda *_: results, describe_setup=lambda _: SETUP)
+        measurements = mock.patch.multiple(bench, measure_clusters=lambda *_: results, describe_machine=lambda _: SETUP)
         with tempfile.TemporaryDirectory() as directory, measurements:
             path = Path(directory, "page.md")
             path.write_text(PAGE, encoding="utf-8")
@@ -131,7 +128,7 @@ class Rewrite(unittest.TestCase):
                 "partial", bench.Plan(Path("quorate"), Path("quorate-compare"), 1, 20, Path(directory)), path
             )
             page = path.read_text(encoding="utf-8")
-        self.assertIn("| 1,234 ms | did not return | 99 % | 0 % |\n\n- **Commit:** `0123abcd`", page)
+        self.assertIn("| 1,234 ms | did not return | 99 % | 0 % |\n\nOne run; 20 s for each", page)
         self.assertEqual(bench.replace_part(page, "partial", ""), bench.replace_part(PAGE, "partial", ""))
 
     def test_interrupted_run_keeps_its_tables_and_measures_only_the_rest(self):
@@ -142,13 +139,13 @@ class Rewrite(unittest.TestCase):
         with tempfile.TemporaryDirectory() as directory, mock.patch.dict(bench.TABLES, tables):
             page = Path(directory, "page.md")
             page.write_text(PAGE, encoding="utf-8")
-            plan = bench.Plan(Path("quorate"), Path("quorate-compare"), 5, 2, Path(directory, "data"))
-            with mock.patch.object(bench, "describe_setup", side_effect=[SETUP]):
+            plan = bench.Plan(Path("quorate"), Path("quorate-compare"), 5, 10, Path(directory, "data"))
+            with mock.patch.object(bench, "describe_machine", side_effect=[SETUP]):
                 with self.assertRaises(KeyboardInterrupt):
                     bench.run(plan, names, page)
-                self.assertEqual(page.read_text(encoding="utf-8"), bench.rewrite(PAGE, SETUP, measured("memory")))
+                self.assertEqual(page.read_text(encoding="utf-8"), bench.rewrite(PAGE, SETUP, 10, measured("memory")))
                 bench.run(plan, names, page)
-            self.assertEqual(page.read_text(encoding="utf-8"), bench.rewrite(PAGE, SETUP, measured(*names)))
+            self.assertEqual(page.read_text(encoding="utf-8"), bench.rewrite(PAGE, SETUP, 10, measured(*names)))
 
 
 if __name__ == "__main__":
