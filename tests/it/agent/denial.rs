@@ -428,7 +428,7 @@ async fn only_the_stored_secret_proves_a_denial_and_not_the_machine_id_or_incarn
     let client = guarded.client(&guarded.reader);
     let lease = client.get_lease(held).await.unwrap().value.lease;
     let owner = lease.owner.as_ref().unwrap();
-    let secret = |seed: &str| LeaseSecret::new(Some(owner.clone()), format!("0 {owner} {seed}").as_bytes());
+    let secret = |seed: &str| LeaseSecret::new(Some(owner.clone()), format!("0 {seed}").as_bytes());
     let machine = fs::read_to_string("/etc/machine-id").unwrap_or_default();
     for known in [
         format!("{} {machine} {machine}", lease.ttl),

@@ -67,7 +67,8 @@ pub(crate) struct Leases {
     records: OrdMap<LeaseId, Arc<LeaseRecord>>,
     /// Granted leases by the hash of their holder, see [`holder_index_key`].
     by_holder: OrdSet<(u64, LeaseId)>,
-    /// Leases by the hash of their secret. Other callers cannot read it, so they cannot add leases to its range.
+    /// Leases by their owner and the hash of their secret. Other callers cannot read that hash, so they cannot add
+    /// leases to its range.
     by_secret: OrdSet<(u64, LeaseId)>,
     outcomes: OrdMap<OutcomeKey, RetainedOutcome>,
     /// The leases with retained outcomes by token, the least recently used first.
@@ -249,7 +250,8 @@ impl Leases {
             self.lapsed.insert(id);
             self.set_expiry(record.token(), (lapsed.expires_at, id), true);
         }
-        self.by_secret.extend(record.secret_hash().map(|hash| (hash.get(), id)));
+        self.by_secret
+            .extend(secret_index_key(record.lease(), record.secret_hash()));
         self.strict.extend(record.strict().map(|_| id));
         self.sessions.insert(&record);
         self.shares.add(record.token(), 1);
@@ -266,8 +268,8 @@ impl Leases {
         if let Some(key) = holder_index_key(record.lease()) {
             self.by_holder.remove(&key);
         }
-        if let Some(hash) = record.secret_hash() {
-            self.by_secret.remove(&(hash.get(), id));
+        if let Some(key) = secret_index_key(record.lease(), record.secret_hash()) {
+            self.by_secret.remove(&key);
         }
         self.strict.remove(&id);
         self.sessions.remove(&record);
@@ -294,9 +296,10 @@ impl Leases {
         }
     }
 
-    /// The newest leases with this hash of a secret.
-    pub(crate) fn of_secret(&self, hash: Incarnation) -> impl Iterator<Item = &LeaseRecord> {
-        let (first, last) = ((hash.get(), LeaseId::new(0)), (hash.get(), LeaseId::new(u64::MAX)));
+    /// The newest leases with the digest of this owner and hash. The clones of a host share the hash.
+    pub(crate) fn of_secret(&self, owner: Option<&Owner>, hash: Incarnation) -> impl Iterator<Item = &LeaseRecord> {
+        let digest = holder_digest(owner, hash);
+        let (first, last) = ((digest, LeaseId::new(0)), (digest, LeaseId::new(u64::MAX)));
         let newest = self.by_secret.range(first..=last).rev().take(LEASES_PER_SECRET_MAX);
         newest.filter_map(|(_, id)| self.get(*id))
     }
@@ -305,10 +308,12 @@ impl Leases {
         let Some(record) = self.get_mut(id) else {
             return;
         };
-        if let Some(before) = record.replace_secret_hash(hash) {
-            self.by_secret.remove(&(before.get(), id));
+        let [before, after] =
+            [record.replace_secret_hash(hash), Some(hash)].map(|it| secret_index_key(record.lease(), it));
+        if let Some(before) = before {
+            self.by_secret.remove(&before);
         }
-        self.by_secret.insert((hash.get(), id));
+        self.by_secret.extend(after);
     }
 
     pub(crate) fn set_abandoned(&mut self, id: LeaseId, is_abandoned: bool) {
@@ -610,6 +615,10 @@ impl Leases {
 fn holder_index_key(lease: &Lease) -> Option<(u64, LeaseId)> {
     let is_granted = lease.kind == LeaseKind::Granted;
     is_granted.then(|| (holder_digest(lease.owner.as_ref(), lease.incarnation), lease.id))
+}
+
+fn secret_index_key(lease: &Lease, hash: Option<Incarnation>) -> Option<(u64, LeaseId)> {
+    Some((holder_digest(lease.owner.as_ref(), hash?), lease.id))
 }
 
 /// Hash of a holder. Collisions are resolved by comparing the holders. Storing owner names in the index would take more

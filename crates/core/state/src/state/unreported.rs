@@ -52,7 +52,7 @@ impl State {
         if let Some(id) = named {
             return self.leases.of_client(id).into_iter().filter(is_proven).collect();
         }
-        let stored = self.leases.of_secret(proven).filter(is_proven);
+        let stored = self.leases.of_secret(owner, proven).filter(is_proven);
         let further = stored.filter(|it| it.lease().incarnation != proven);
         self.leases.of_holder(owner, proven).chain(further).collect()
     }

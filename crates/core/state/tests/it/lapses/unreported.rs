@@ -212,8 +212,12 @@ fn batch_revives_a_denied_lease_only_if_its_token_may_use_it() {
 }
 
 fn grant_with_secret(incarnation: u64, hash: u64) -> Command {
+    grant_to_owner(None, incarnation, hash)
+}
+
+fn grant_to_owner(owner: Option<&str>, incarnation: u64, hash: u64) -> Command {
     let terms = LeaseGrant {
-        owner: None,
+        owner: owner.map(|it| it.parse().expect("valid")),
         incarnation: incarnation.try_into().expect("valid"),
         ttl: LeaseTtl::default(),
         remove_after: RemoveAfter::default_for(LeaseTtl::default()),
@@ -248,13 +252,13 @@ fn stored_hash_is_replaced_only_by_a_token_that_may_use_the_lease() {
 }
 
 #[test]
-fn only_leases_with_the_same_hash_count_towards_the_limit_of_a_secret() {
+fn only_leases_with_the_same_owner_and_hash_count_towards_the_limit_of_a_secret() {
     let (mut node, lease) = warning(FeatureLevel::TOKEN_SHARES);
     node.apply_from(bearer(1), &grant_with_secret(1, 7));
     let_lapse(&mut node, lease);
-    for (hash, expected) in [(8, 1), (7, 0)] {
+    for (owner, hash, expected) in [(None, 8, 1), (Some("clone"), 7, 1), (None, 7, 0)] {
         for number in 0..128 {
-            node.apply_from(bearer(1), &grant_with_secret(100 + number, hash));
+            node.apply_from(bearer(1), &grant_to_owner(owner, 100 + number, hash));
         }
         assert_eq!(to_deny(&node, 7).len(), expected);
     }
