@@ -8,6 +8,7 @@ mod exec;
 mod host;
 mod nginx;
 mod pause;
+mod revival;
 mod run;
 
 use std::{
@@ -17,7 +18,7 @@ use std::{
 };
 
 use quorate_client::{Client, WatchChange, WatchEvent};
-use quorate_model::{Consistency, Filter, InstanceSearch, ResolvedInstance};
+use quorate_model::{Consistency, Filter, InstanceSearch, Liveness, ResolvedInstance};
 use quorate_tests::{Cluster, Process, SETTLED_WITHIN, ensure, eventually};
 
 /// Starts `quorate` with the words of `line`, the first member as its endpoint, and further arguments.
@@ -60,6 +61,18 @@ async fn wait_for_states(cluster: &Cluster, expected: &[&str]) {
     eventually(SETTLED_WITHIN, &format!("the instances are {expected:?}"), async || {
         let states = states(cluster).await?;
         ensure(states == expected, format!("{states:?}"))
+    })
+    .await;
+}
+
+async fn wait_for_liveness(cluster: &Cluster, expected: &[Liveness]) {
+    eventually(SETTLED_WITHIN, &format!("the instances are {expected:?}"), async || {
+        let found: Vec<_> = instances(cluster)
+            .await?
+            .iter()
+            .map(ResolvedInstance::liveness)
+            .collect();
+        ensure(found == expected, format!("{found:?}"))
     })
     .await;
 }

@@ -25,10 +25,12 @@ use failure::Failure;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    run(&std::env::args_os().collect::<Vec<_>>()).unwrap_or_else(|failure| {
+    let code = run(&std::env::args_os().collect::<Vec<_>>()).unwrap_or_else(|failure| {
         output::print_message(one_line(&failure.to_string()));
         failure.exit_code()
-    })
+    });
+    output::flush_messages();
+    code
 }
 
 fn run(arguments: &[OsString]) -> Result<ExitCode, Failure> {

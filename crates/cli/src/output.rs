@@ -1,7 +1,6 @@
 //! Output of commands: JSON for programs, tables for people, and messages on stderr.
 
 use std::{
-    fmt::Display,
     io::{self, IsTerminal as _, Write},
     os::fd::AsFd as _,
 };
@@ -31,6 +30,7 @@ mod lease;
 mod load_figures;
 mod member_names;
 mod members;
+mod messages;
 mod metrics;
 mod migrate;
 mod mirror;
@@ -79,6 +79,7 @@ pub(crate) use members::{
     CanStopView, CatchUpView, LeaderTransferredView, MemberAddedView, MemberChangedView, MemberRemovedView,
     MembersKeptView, MembersView,
 };
+pub(crate) use messages::{flush_messages, print_message, queue_messages};
 pub(crate) use metrics::MetricsView;
 pub(crate) use migrate::MigrationView;
 pub(crate) use mirror::OriginsView;
@@ -169,12 +170,6 @@ pub(crate) async fn stdout_closed() {
         return;
     }
     std::future::pending::<()>().await;
-}
-
-/// Prints a message as one line on stderr.
-pub(crate) fn print_message(text: impl Display) {
-    // If stderr is closed, there is nowhere left to report the error.
-    let _failed = writeln!(io::stderr(), "quorate: {}", escape_invisible(&text.to_string()));
 }
 
 #[cfg(test)]

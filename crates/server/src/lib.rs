@@ -44,3 +44,4 @@ pub use quorate_consensus::{MemberInfo, SavedMember, SnapshotPieces, SnapshotSum
 pub use quorate_storage::{SNAPSHOT_FORMAT, StorageEngine};
 pub use quorate_timeline::MemoryFiles;
 pub use readiness::probe_readiness;
+pub use telemetry::LogQueue;

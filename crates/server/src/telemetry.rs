@@ -14,7 +14,7 @@ use std::{
 use tracing_subscriber::{Layer as _, fmt, layer::SubscriberExt as _, util::SubscriberInitExt as _};
 
 use crate::config::{LogFormat, Logging};
-pub(crate) use log_queue::LogQueue;
+pub use log_queue::LogQueue;
 pub(crate) use traces::TraceExport;
 
 /// Starts to write the log lines and panic messages of the process to stderr, and to pass spans to `traces`. Does nothing
@@ -33,10 +33,7 @@ pub(crate) fn start(logging: &Logging, traces: Option<&TraceExport>) -> io::Resu
         tracing::debug!(%error, "another subscriber is installed");
         return Ok(queue);
     }
-    let written = Arc::clone(&queue);
-    thread::Builder::new()
-        .name("log".to_owned())
-        .spawn(move || written.write_to(io::stderr()))?;
+    Arc::clone(&queue).start()?;
     log_panics();
     Ok(queue)
 }

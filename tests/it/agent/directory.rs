@@ -617,3 +617,24 @@ async fn refused_check_decides_the_health_if_it_is_renamed_or_new() {
     }
     wait_for_states(&cluster, &["a passing enabled", "b passing enabled"]).await;
 }
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn agent_works_while_nobody_reads_its_messages() {
+    let cluster = Cluster::start(1).await;
+    let directory = new_directory(&cluster, "services");
+    // Their errors fill the pipe.
+    for number in 0..500 {
+        write(&directory, &format!("{number:0200}.json"), "{");
+    }
+    write(&directory, "web.hcl", r#"service { name = "web", port = 1 }"#);
+    let mut command = tokio::process::Command::new(quorate_tests::binary_under_test());
+    command
+        .args(["agent", &format!("--endpoints={}", cluster.addresses(1).client)])
+        .arg(&directory);
+    command
+        .env("STATE_DIRECTORY", cluster.files())
+        .stderr(std::process::Stdio::piped());
+    let _agent = command.kill_on_drop(true).spawn().unwrap();
+    wait_for_states(&cluster, &["web passing enabled"]).await;
+}

@@ -1,32 +1,35 @@
 //! Changes of the host under `quorate agent` and `quorate run`, in namespaces of their own.
 
-use std::{env, fs, net::TcpListener, os::unix::fs::symlink};
+use std::{env, fs, net::TcpListener, os::unix::fs::symlink, path::Path, time::Duration};
 
 use quorate_client::Client;
-use quorate_tests::{Cluster, Process, SETTLED_WITHIN, ensure, eventually, missing, run, skip};
+use quorate_model::Liveness;
+use quorate_tests::{Cluster, Process, Proxy, SETTLED_WITHIN, TrafficMode, ensure, eventually, missing, run, skip};
 use rustix::process::Signal;
 use tokio::process::Command;
 
 use super::{
     directory::{agent, stop},
-    new_directory, next_live_endpoint, set_mode, wait_for_log, write,
+    new_directory, next_live_endpoint, set_mode, wait_for_liveness, wait_for_log, write,
 };
 
 const ISOLATED: &str = "AGENT_TEST_IS_ISOLATED";
 const ENDPOINTS: &str = "--endpoints=10.77.0.1:7301";
 
-/// Returns true within new network and mount namespaces. Outside, runs the test there.
+/// Returns true within new network, mount and UTS namespaces. Outside, runs the test there.
 async fn is_isolated(test: &str) -> bool {
     if env::var_os(ISOLATED).is_some() {
         shell("ip link set lo up").await;
         return true;
     }
-    if let Some(problem) = missing(&["unshare", "ip", "mount"]) {
+    if let Some(problem) = missing(&["unshare", "ip", "mount", "hostname"]) {
         skip(&problem);
         return false;
     }
     let mut command = Command::new("unshare");
-    command.args(["--net", "--mount"]).arg(env::current_exe().unwrap());
+    command
+        .args(["--net", "--mount", "--uts"])
+        .arg(env::current_exe().unwrap());
     command.args(["--ignored", "--exact", &format!("agent::host::{test}")]);
     let output = command.env(ISOLATED, "1").kill_on_drop(true).output().await.unwrap();
     let report = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
@@ -48,6 +51,15 @@ async fn add_address(new: u8) {
 async fn change_address(old: u8, new: u8) {
     add_address(new).await;
     shell(&format!("ip addr del 10.77.0.{old}/32 dev lo")).await;
+}
+
+fn member(files: &Path, advertised: &str) -> Process {
+    let listeners = "--listen-client=0.0.0.0:7301 --listen-peer=127.0.0.1:7302";
+    let line = format!(
+        "server --bootstrap {listeners} --advertise-client={advertised} --data-dir={}/data",
+        files.display()
+    );
+    Process::start(files, "member", line.split(' '))
 }
 
 async fn wait_for_instance(service: &str, words: &[&str]) {
@@ -74,11 +86,7 @@ async fn instances_follow_a_new_address_and_stay_drained() {
     // The route to the member appears after the start of the agent.
     wait_for_log(&first, "retrying").await;
     add_address(10).await;
-    let server = "server --bootstrap --listen-client=10.77.0.1:7301 --listen-peer=10.77.0.1:7302";
-    let _member = start(
-        "member",
-        &format!("{server} --data-dir={}/data", files.path().display()),
-    );
+    let _member = member(files.path(), "10.77.0.1:7301");
     let flags = "--service=web --port=8080 --check-tcp";
     write(files.path(), "server", "echo started >&2; exec sleep 600");
     let wrapper = start(
@@ -122,11 +130,7 @@ async fn lost_address_does_not_return_after_a_lapse() {
     add_address(10).await;
     let (files, directory) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let start = |name: &str, line: &str| Process::start(files.path(), name, line.split(' '));
-    let server = "server --bootstrap --listen-client=10.77.0.1:7301 --listen-peer=10.77.0.1:7302";
-    let _member = start(
-        "member",
-        &format!("{server} --data-dir={}/data", files.path().display()),
-    );
+    let _member = member(files.path(), "10.77.0.1:7301");
     write(directory.path(), "db.hcl", r#"service { name = "db", port = 1 }"#);
     let mut agent = start(
         "agent",
@@ -204,4 +208,100 @@ async fn read_only_mount_protects_only_the_files_of_a_projected_volume() {
     let output = run(check).await.stdout;
     shell(&format!("umount {path}")).await;
     assert_eq!(output, "", "others can add files at the source of the mount");
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn guard_does_not_keep_the_lost_address_of_a_wrapper() {
+    if !is_isolated("guard_does_not_keep_the_lost_address_of_a_wrapper").await {
+        return;
+    }
+    shell("ip addr add 10.77.0.1/32 dev lo").await;
+    add_address(10).await;
+    let files = tempfile::tempdir().unwrap();
+    let _member = member(files.path(), "10.77.0.1:7301");
+    let flags = ["run", "--service=web", "--port=8080", "--ttl=3s", ENDPOINTS];
+    let command = ["--", "sh", "-c", "echo started >&2; exec sleep 600"];
+    let wrapper = Process::start(files.path(), "run", flags.into_iter().chain(command));
+    wait_for_log(&wrapper, "started").await;
+    let _old = TcpListener::bind("10.77.0.10:8080").unwrap();
+    wait_for_instance("web", &["10.77.0.10:8080"]).await;
+    run(["guard", "raise", "--service=web", ENDPOINTS]).await.exited_with(0);
+    change_address(10, 20).await;
+    eventually(SETTLED_WITHIN, "no response has the lost address", async || {
+        let output = run(["resolve", "web", ENDPOINTS]).await.stdout;
+        ensure(!output.contains("10.77.0.10"), output)
+    })
+    .await;
+    let _new = TcpListener::bind("10.77.0.20:8080").unwrap();
+    wait_for_instance("web", &["10.77.0.20:8080"]).await;
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn loopback_address_is_replaced_when_the_network_starts() {
+    if !is_isolated("loopback_address_is_replaced_when_the_network_starts").await {
+        return;
+    }
+    let (files, directory) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let start = |name: &str, line: &str| Process::start(files.path(), name, line.split(' '));
+    let _member = member(files.path(), "10.77.0.1:7301");
+    write(directory.path(), "db.hcl", r#"service { name = "db", port = 1 }"#);
+    let agent = start(
+        "agent",
+        &format!("agent --endpoints=127.0.0.1:7301 {}", directory.path().display()),
+    );
+    wait_for_log(&agent, "at 127.0.0.1:1").await;
+    // A further registration shows that the agent has worked from this address.
+    write(directory.path(), "web.hcl", r#"service { name = "web", port = 2 }"#);
+    wait_for_log(&agent, "at 127.0.0.1:2").await;
+    shell("ip addr add 10.77.0.1/32 dev lo").await;
+    wait_for_instance("db", &["10.77.0.1:1"]).await;
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn distant_agent_takes_over_many_ids_without_a_round_trip_for_each() {
+    if !is_isolated("distant_agent_takes_over_many_ids_without_a_round_trip_for_each").await {
+        return;
+    }
+    shell("ip addr add 10.77.0.1/32 dev lo").await;
+    let (files, directory) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let start = |name: &str, line: &str| Process::start(files.path(), name, line.split(' '));
+    let proxy = Proxy::start("127.0.0.1:7301".parse().unwrap());
+    let _member = member(files.path(), &proxy.address().to_string());
+    let services: Vec<_> = (0..1_000)
+        .map(|it| format!(r#"service {{ name = "s{it}", port = 1 }}"#))
+        .collect();
+    write(directory.path(), "all.hcl", &services.join("\n"));
+    let line = format!(
+        "agent --ttl=10s --endpoints={} {}",
+        proxy.address(),
+        directory.path().display()
+    );
+    let first = start("first", &format!("{line} --address=192.0.2.1"));
+    wait_for_instance("s999", &["192.0.2.1:1"]).await;
+    stop(first).await;
+    proxy.set_both(TrafficMode::Delayed(Duration::from_millis(100)));
+    let _second = start("second", &format!("{line} --address=192.0.2.2"));
+    wait_for_instance("s999", &["192.0.2.2:1"]).await;
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn guard_does_not_keep_the_ids_of_a_former_host_name() {
+    if !is_isolated("guard_does_not_keep_the_ids_of_a_former_host_name").await {
+        return;
+    }
+    let cluster = Cluster::start(1).await;
+    cluster.run_ok(&["guard", "raise", "--service=web"]).await;
+    let directory = new_directory(&cluster, "services");
+    write(&directory, "web.hcl", r#"service { name = "web", port = 1 }"#);
+    shell("hostname a").await;
+    let first = agent(&cluster, "first", &directory, "--ttl=3s");
+    wait_for_liveness(&cluster, &[Liveness::Live]).await;
+    stop(first).await;
+    shell("hostname b").await;
+    let _second = agent(&cluster, "second", &directory, "--ttl=3s");
+    wait_for_liveness(&cluster, &[Liveness::Lapsed, Liveness::Live]).await;
 }

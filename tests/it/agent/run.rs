@@ -253,3 +253,22 @@ async fn command_has_the_terminal_and_gets_each_interrupt_once() {
     signal(Signal::TERM);
     assert_eq!(terminal.wait().await.unwrap().code(), Some(143));
 }
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn stopping_command_is_drained_after_an_outage_and_after_an_enable() {
+    let (cluster, host) = (Cluster::start(1).await, Loopback::claim());
+    let script = SERVER.replace("; exit 7", "");
+    let (mut wrapper, _) = wrap(&cluster, &host, "web", "--ttl=10m --stop-delay=0", &script).await;
+    let _listener = listen(&host);
+    wait_for_states(&cluster, ENABLED).await;
+    cluster.member(1).kill();
+    wrapper.signal(Signal::TERM);
+    assert_eq!(line(&wrapper, 1).await, "stop");
+    cluster.member(1).start();
+    wait_for_states(&cluster, DRAINING).await;
+    cluster
+        .run_ok(&["enable", &format!("--address={}", host.port(PORT).ip())])
+        .await;
+    wait_for_states(&cluster, DRAINING).await;
+}

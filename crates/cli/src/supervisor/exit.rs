@@ -42,6 +42,7 @@ pub(crate) fn exit_code(status: WaitStatus) -> ExitCode {
 pub(crate) fn exit_like(status: WaitStatus) -> ExitCode {
     let signal = status.terminating_signal();
     if let Some(signal) = signal.filter(|signal| RAISED.iter().any(|raised| raised.as_raw() == *signal)) {
+        crate::output::flush_messages();
         // Without `unsafe` code, only a new program removes the signal handlers.
         let _is_unavailable = Command::new(OWN_BINARY).arg0(NAME).arg(signal.to_string()).exec();
     }

@@ -77,6 +77,7 @@ pub(super) async fn run(context: &Context, args: &AgentArgs) -> Result<ExitCode,
 
 /// The environment of `agent` and `run`.
 pub(super) fn host(context: &Context, address: Option<Address>) -> Result<Host, Failure> {
+    output::queue_messages();
     Ok(Host {
         client: context.discovering_client()?,
         endpoints: context.endpoints.clone(),

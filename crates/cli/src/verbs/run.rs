@@ -34,8 +34,10 @@ pub(super) async fn run(context: &Context, args: &RunArgs) -> Result<ExitCode, F
     let tree = supervisor::start(&args.command, &[], None, &mut signals)?;
     let mut command = Supervised { tree, signals };
     if let Outcome::StopSignal(signal) = command.wait(Box::pin(wrapper.keep_registered())).await {
+        let mut is_drained = false;
         let drain = async {
-            if wrapper.drain(args.wait_timeout).await {
+            is_drained = wrapper.drain(args.wait_timeout).await;
+            if is_drained {
                 sleep(args.stop_delay).await;
             }
         };
@@ -44,7 +46,7 @@ pub(super) async fn run(context: &Context, args: &RunArgs) -> Result<ExitCode, F
         let mut next = signal;
         while !matches!(outcome, Outcome::Exited) {
             command.tree.forward(next);
-            outcome = command.wait(std::future::pending()).await;
+            outcome = command.wait(Box::pin(wrapper.keep_drained(is_drained))).await;
             if let Outcome::StopSignal(signal) = outcome {
                 next = signal;
             }

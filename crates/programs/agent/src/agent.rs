@@ -92,8 +92,8 @@ impl Agent {
                         () = registrar.run(catalogs.clone()) => break,
                         next = host.next_address(&address, &mut lost) => next,
                     };
-                    registrar.move_to(address.clone());
                     registrar.replace_leases(identity.leases_at(&address, ttl, host.log));
+                    registrar.move_to(address.clone());
                 }
             };
             tokio::select! {

@@ -20,6 +20,10 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval between tests whether the host still has its address: a quarter of the shortest TTL.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(500);
 
+/// The interval between searches for a better address than that of the loopback interface, which a process gets if it
+/// starts before the network. Each search is a request to the member on this host.
+const LOOPBACK_INTERVAL: Duration = Duration::from_secs(2);
+
 /// The earlier addresses to which a process can return: more than a host has routes to the members.
 const LOST_ADDRESSES_MAX: usize = 8;
 
@@ -92,14 +96,17 @@ impl Host {
         let Some(old) = current.ip().filter(|_| self.address.is_none()) else {
             return pending().await;
         };
-        // Unlike `bind`, this test also works with `ip_nonlocal_bind`.
-        let has = |ip: IpAddr| source_of_route(SocketAddr::new(ip, 1)) == Some(ip);
         // At the start of a host, the route to the members may appear after the default route.
         let mut has_worked = false;
         loop {
             has_worked = has_worked || self.works_from(old).await;
-            sleep(FOLLOW_INTERVAL).await;
-            let is_lost = !has_worked || !has(old);
+            sleep(if old.is_loopback() {
+                LOOPBACK_INTERVAL
+            } else {
+                FOLLOW_INTERVAL
+            })
+            .await;
+            let is_lost = !has_worked || old.is_loopback() || !has(old);
             if (is_lost || lost.iter().copied().any(has))
                 && let Ok(new) = self.local_ip().await
                 && new != old
@@ -149,6 +156,12 @@ impl Host {
         let advertised: Vec<_> = members.into_iter().map(|member| member.client_address).collect();
         Ok(source_towards(&advertised).await.unwrap_or(ip))
     }
+}
+
+/// Whether this host has an address. Unlike `bind`, this test also works with `ip_nonlocal_bind`.
+pub(crate) fn has(ip: IpAddr) -> bool {
+    // A lack of file descriptors is no loss of the address.
+    source_of_route(SocketAddr::new(ip, 1)) == Some(ip) || UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).is_err()
 }
 
 /// The source address of the route to the first of these members that has one. Sends no packet to the member.

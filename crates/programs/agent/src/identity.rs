@@ -45,18 +45,22 @@ impl Identity {
             let bytes = [self.directory.as_os_str().as_bytes(), b" ", text.as_bytes()].concat();
             format!("{:016x}", xxh3_64(&bytes))
         };
-        let owner_at = |place: &str| {
-            format!("agent:{}:{place}", to_name(&self.host_name, OWNER_NAME_LEN_MAX))
+        let owner_at = |name: &str, place: &str| {
+            format!("agent:{}:{place}", to_name(name, OWNER_NAME_LEN_MAX))
                 .parse()
                 .ok()
         };
-        let prefix = format!("agent-{}-", hash(format!("{} {}", self.host_name, self.machine)));
-        let place = hash(address.to_string());
+        let prefix = format!("agent-{}-", hash(self.machine.clone()));
+        let (name, place) = (&self.host_name, hash(address.to_string()));
         let earlier: Vec<_> = secret::stored(&prefix)
-            .filter(|(other, ..)| *other != place)
-            .filter_map(|(other, seed, file)| {
-                Some(EarlierOwner {
-                    owner: owner_at(&other)?,
+            .filter_map(|(rest, seed, file)| {
+                let (other_place, other_name) = rest.split_once('-')?;
+                let owner = owner_at(other_name, other_place)?;
+                // A host with another name and another address may be a clone.
+                let is_earlier =
+                    (other_place == place || other_name == name) && owner_at(name, &place).as_ref() != Some(&owner);
+                is_earlier.then_some(EarlierOwner {
+                    owner,
                     seed,
                     file: Some(file),
                 })
@@ -64,10 +68,14 @@ impl Identity {
             .collect();
         // The same secret at each address restores the drains of expired instances.
         let known = self.seed.take().or_else(|| Some(earlier.first()?.seed.clone()));
-        let secret = secret::load_or_store(&format!("{prefix}{place}"), known.unwrap_or_else(secret::random), log);
+        let secret = secret::load_or_store(
+            &format!("{prefix}{place}-{name}"),
+            known.unwrap_or_else(secret::random),
+            log,
+        );
         self.seed = Some(secret.clone());
         let options = LeaseOptions {
-            owner: owner_at(&place),
+            owner: owner_at(name, &place),
             ttl,
             remove_after: RemoveAfter::try_from(REMOVE_AFTER.max(Duration::from(ttl) * 2)).ok(),
         };

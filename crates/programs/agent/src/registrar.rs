@@ -9,6 +9,8 @@ mod earlier_owners;
 mod former_leases;
 mod leases;
 mod outdated;
+mod registration;
+mod requests;
 mod revival;
 mod unread;
 
@@ -21,10 +23,11 @@ use std::{
     time::Duration,
 };
 
-use quorate_client::{Client, Error, LeaseOptions, Lifetime, Reason, RegisterOptions, Write, Written};
+use futures::future::join_all;
+use quorate_client::{Client, Error, LeaseOptions, Reason, Write};
 use quorate_model::{
     Address, Availability, CheckName, CheckOutput, Consistency, Generation, Health, InstanceKey, LeaseId, Liveness,
-    Owner, Propagate, ResolvedInstance, Verdict, limits,
+    Owner, Propagate, ResolvedInstance, Verdict,
 };
 use quorate_prober::ProbeClient;
 use tokio::{
@@ -33,12 +36,17 @@ use tokio::{
     time::{Instant, sleep},
 };
 
+use self::{
+    adoption::Purpose,
+    earlier_owners::ObservedLease,
+    leases::{History, Leases},
+    unread::Unread,
+};
 pub(crate) use self::{earlier_owners::EarlierOwner, leases::Seeds};
-use self::{earlier_owners::ObservedLease, leases::Leases, unread::Unread};
 use crate::{
     Host, Log,
     monitor::Monitors,
-    service::{Catalog, CheckKind, CheckResult, HostCheck, Service},
+    service::{Catalog, CheckResult, Service},
 };
 
 /// The interval between passes without a change, in which failed writes are repeated.
@@ -49,6 +57,8 @@ const PASS_PAUSE: Duration = Duration::from_millis(50);
 
 /// The longest time until a refused write is repeated. It doubles from [`PASS_INTERVAL`] on.
 const REFUSAL_DELAY_MAX: Duration = Duration::from_secs(16);
+
+type Catalogs = watch::Receiver<Arc<Catalog>>;
 
 /// The user of a registrar.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,8 +80,10 @@ pub(crate) struct Registrar {
     renewals: JoinSet<()>,
     earlier_owners: Vec<EarlierOwner>,
     observed: BTreeMap<LeaseId, ObservedLease>,
-    /// The owner of the replaced leases.
-    former_owner: Option<Owner>,
+    /// The owners of the leases that this process has replaced, the latest first.
+    former_owners: Vec<Owner>,
+    /// The history in which the leases of predecessors were abandoned.
+    cleared_in: Option<History>,
     monitors: Monitors,
     changed: Arc<Notify>,
     /// The services of the valid definitions.
@@ -110,6 +122,8 @@ struct Record {
     /// The last acknowledged registration of this process.
     registered: Option<(Arc<Service>, Generation)>,
     reported: BTreeMap<CheckName, CheckResult>,
+    /// Whether a revived instance has to stay critical until it is registered again.
+    is_outdated: bool,
 }
 
 /// How a record came about.
@@ -146,14 +160,6 @@ fn confirm_interval(ttl: Duration) -> Duration {
     ttl * 4
 }
 
-/// The last result of a check of an instance. After a lapse, only a failure still counts.
-fn last_verdict(instance: &ResolvedInstance, name: &CheckName) -> Option<Verdict> {
-    let (_, state) = instance.instance.checks().find(|(check, _)| check.name == *name)?;
-    let verdicts = [Verdict::Passing, Verdict::Warning, Verdict::Critical];
-    let verdict = verdicts.into_iter().find(|it| Health::from(*it) == state.health)?;
-    (instance.liveness() == Liveness::Live || verdict == Verdict::Critical).then_some(verdict)
-}
-
 fn start_renewals(client: &Client, leases: &Arc<Leases>) -> JoinSet<()> {
     let mut renewals = JoinSet::new();
     renewals.spawn(client.clone().balance_without_end());
@@ -177,6 +183,9 @@ impl Registrar {
         let verify_interval = Duration::from(options.ttl);
         let earlier_owners = mem::take(&mut seeds.earlier);
         let leases = Arc::new(Leases::new(client.clone(), options, seeds, Arc::clone(&changed)));
+        if host.address.is_none() {
+            leases.require(&address);
+        }
         let renewals = start_renewals(&client, &leases);
         Self {
             client,
@@ -187,7 +196,8 @@ impl Registrar {
             renewals,
             earlier_owners,
             observed: BTreeMap::new(),
-            former_owner: None,
+            former_owners: Vec::new(),
+            cleared_in: None,
             monitors: Monitors::new(prober, Arc::clone(&changed)),
             changed,
             defined: Arc::default(),
@@ -209,18 +219,12 @@ impl Registrar {
     }
 
     /// Follows the catalog, and never returns. After a cancellation, the leases are still renewed.
-    pub(crate) async fn run(&mut self, mut catalogs: watch::Receiver<Arc<Catalog>>) {
+    pub(crate) async fn run(&mut self, mut catalogs: Catalogs) {
         let mut reported: Option<Option<Reason>> = None;
         loop {
-            let catalog = Arc::clone(&catalogs.borrow_and_update());
-            if !Arc::ptr_eq(&catalog, &self.defined) {
-                self.defined = catalog;
-                self.update_catalog();
-                self.homes.retain(|key, _| self.catalog.services.contains_key(key));
-                self.inspected.retain(|key| self.catalog.services.contains_key(key));
-                self.refusals.clear();
-            }
-            let passed = Box::pin(self.pass()).await;
+            catalogs.mark_unchanged();
+            self.follow(&catalogs);
+            let passed = Box::pin(self.pass(&catalogs)).await;
             if matches!(passed, Ok(()) | Err(Error::AccessDenied { .. })) {
                 Box::pin(self.report_denial(passed.is_err())).await;
             }
@@ -252,7 +256,13 @@ impl Registrar {
 
     /// Suspends the renewals until the next run, which registers all instances at this address.
     pub(crate) fn move_to(&mut self, address: Address) {
+        self.suspend_renewals();
+        self.leases.require(&address);
         self.address = address;
+    }
+
+    /// Lets the instances lapse, unless a further run follows.
+    pub(crate) fn suspend_renewals(&self) {
         self.leases.set_lost(true);
     }
 
@@ -267,31 +277,34 @@ impl Registrar {
 
     /// Revokes the leases, which deregisters their instances.
     pub(crate) async fn close(&self) -> Result<(), Error> {
-        let mut result = Ok(());
-        for id in self.leases.ids() {
-            result = result.and(self.client.revoke_lease(id).await.map(drop));
-        }
-        result
+        let revocations: Vec<_> = self
+            .leases
+            .ids()
+            .into_iter()
+            .map(|id| self.client.revoke_lease(id))
+            .collect();
+        join_all(revocations).await.into_iter().try_for_each(|it| it.map(drop))
     }
 
     /// Like `close`, and also for the leases of a predecessor that are not adopted yet. Returns an instance that stays
     /// because it has not been taken over.
     pub(crate) async fn close_all(&mut self) -> Result<Option<InstanceKey>, Error> {
         if self.leases.is_lost() {
-            self.adopt().await?;
+            Box::pin(self.adopt(Purpose::Revoke)).await?;
         }
         self.close().await?;
-        for key in self.catalog.services.keys() {
-            if !self.records.get(key).is_some_and(Record::is_held)
-                && let Some(instance) = self.instance(key).await?
-                && instance.liveness() == Liveness::Live
-                && self.is_related(&instance)
-            {
-                return Ok(Some(key.clone()));
-            }
+        if self.may_have_former_leases() {
+            self.clear_former_leases().await;
         }
         Box::pin(self.abandon_earlier_owners()).await?;
-        self.instance_of_earlier_owner().await
+        let staying = self.close_earlier_owners().await?;
+        let unheld: Vec<_> = (self.catalog.services.keys())
+            .filter(|key| !self.records.get(*key).is_some_and(Record::is_held))
+            .cloned()
+            .collect();
+        let mut found = self.instances(&unheld).await?;
+        found.retain(|_, it| it.liveness() == Liveness::Live && self.is_related(it));
+        Ok(found.into_keys().next().or(staying))
     }
 
     /// Waits until all members and watchers have applied `close`. Returns whether they have.
@@ -307,7 +320,18 @@ impl Registrar {
         is_complete
     }
 
-    async fn pass(&mut self) -> Result<(), Error> {
+    fn follow(&mut self, catalogs: &Catalogs) {
+        let catalog = Arc::clone(&catalogs.borrow());
+        if !Arc::ptr_eq(&catalog, &self.defined) {
+            self.defined = catalog;
+            self.update_catalog();
+            self.homes.retain(|key, _| self.catalog.services.contains_key(key));
+            self.inspected.retain(|key| self.catalog.services.contains_key(key));
+            self.refusals.clear();
+        }
+    }
+
+    async fn pass(&mut self, catalogs: &Catalogs) -> Result<(), Error> {
         if self.must_confirm {
             self.leases.confirm(self.leases.shared_secret()).await?;
             self.must_confirm = false;
@@ -322,7 +346,10 @@ impl Registrar {
             _ = Box::pin(self.leases.confirm(self.leases.shared_secret())).await;
         }
         if self.leases.is_lost() {
-            self.adopt().await?;
+            Box::pin(self.adopt(Purpose::Renew(catalogs))).await?;
+        }
+        if self.may_have_former_leases() {
+            Box::pin(self.abandon_former_leases()).await?;
         }
         self.inspect().await?;
         // A registration that is refused in each attempt must not delay the results without end.
@@ -339,137 +366,13 @@ impl Registrar {
         self.deregister().await
     }
 
-    /// Registers new and changed services, each as soon as all its checks have a result.
-    async fn register(&mut self) -> Result<(), Error> {
-        let (catalog, mut writes) = (Arc::clone(&self.catalog), Vec::new());
-        let mut resumed = BTreeSet::<InstanceKey>::new();
-        let mut large = BTreeSet::<InstanceKey>::new();
-        for (key, service) in &catalog.services {
-            let registered = self.records.get(key).and_then(|record| record.registered.as_ref());
-            if registered.is_some_and(|(registered, _)| Arc::ptr_eq(registered, service) || registered == service)
-                || self.is_delayed(key)
-                || (!service.is_incomplete() && service.active_checks().any(|it| self.monitors.result(it).is_none()))
-                || self.has_successor(key).await?
-            {
-                continue;
-            }
-            if self.role == Role::Wrapper && self.had_predecessor.is_none() {
-                self.had_predecessor = Some(self.instance(key).await?.is_some());
-            }
-            let predecessor = self.predecessor(key, service).await?;
-            let takeover = self.takeover(predecessor.as_ref()).await;
-            let spec = service.spec(&self.address, |check: &HostCheck| {
-                if matches!(check.kind, CheckKind::Ttl(..)) {
-                    return last_verdict(predecessor.as_ref()?, &check.name);
-                }
-                Some(self.monitors.result(check).filter(|_| self.sends_initial_results)?.0)
-            });
-            match spec {
-                Ok(spec) => {
-                    match Box::pin(self.resume(key, &spec, takeover)).await {
-                        Ok(is_resumed) => resumed.extend(is_resumed.then(|| key.clone())),
-                        Err(error) => {
-                            self.note_error(key, error)?;
-                            continue;
-                        }
-                    }
-                    large.extend(spec.is_large().then(|| key.clone()));
-                    let options = RegisterOptions {
-                        spec,
-                        takeover,
-                        lifetime: Lifetime::Lease(self.lease_for(key).await?),
-                    };
-                    writes.push((
-                        key.clone(),
-                        Write::register(key.service.clone(), key.id.clone(), options),
-                    ));
-                }
-                Err(problem) => self.refuse(key, None, problem.to_string()),
-            }
-        }
-        let mut failure = Ok(());
-        for (key, result) in self.write(writes).await {
-            // A large service needs a higher feature level even without initial results.
-            let blames_results = self.sends_initial_results && !large.contains(&key);
-            match result {
-                Ok(written) => self.note_registered(&key, &catalog.services[&key], written, resumed.contains(&key)),
-                Err(error) if error.reason() == Some(Reason::UpgradePending) && blames_results => {
-                    self.sends_initial_results = false;
-                }
-                Err(error) => failure = self.note_error(&key, error).and(failure),
-            }
-        }
-        failure
-    }
-
-    fn note_registered(&mut self, key: &InstanceKey, service: &Arc<Service>, written: Written, is_resumed: bool) {
-        let (Some(record), Some(generation)) = (self.records.get_mut(key), written.generation) else {
-            return;
-        };
-        record.registered = Some((Arc::clone(service), generation));
-        record.origin = Origin::Sent;
-        record.reported.clear();
-        self.refusals.remove(key);
-        if written.changed || is_resumed {
-            let mut endpoint = service.parts.endpoints.as_slice()[0].clone();
-            if service.uses_host_address {
-                endpoint.address = self.address.clone();
-            }
-            (self.log)(&format!("registered {key} at {endpoint}"));
-        }
-    }
-
-    /// Whether a later wrapper has taken the id. It has the same owner, so the cluster would let the two take turns.
-    async fn has_successor(&mut self, key: &InstanceKey) -> Result<bool, Error> {
-        if !self.has_enabled || self.records.contains_key(key) {
-            return Ok(false);
-        }
-        let instance = self.instance(key).await?;
-        let last = self.homes.get(key).map(|number| self.leases.incarnation(*number));
-        let is_taken = instance.is_some_and(|it| {
-            it.liveness() == Liveness::Live
-                && !self.is_own(&it)
-                && (last.is_none() || it.spec().holder().incarnation != last)
-        });
-        if is_taken {
-            self.refuse(key, None, "another process has registered this id".to_owned());
-        }
-        Ok(is_taken)
-    }
-
-    /// The lease of an instance. Creates its record, because a registration without a response may take effect.
-    async fn lease_for(&mut self, key: &InstanceKey) -> Result<LeaseId, Error> {
-        if let Some(record) = self.records.get(key) {
-            return Ok(record.lease);
-        }
-        let ids = self.leases.by_number().clone();
-        let count = |id: LeaseId| self.records.values().filter(|record| record.lease == id).count();
-        let home = self.homes.get(key).and_then(|number| ids.get_key_value(number));
-        let free = (home.into_iter().chain(&ids))
-            .map(|(number, id)| (*number, *id))
-            .find(|(_, id)| count(*id) < limits::INSTANCES_PER_LEASE_MAX);
-        let (number, lease) = if let Some(free) = free {
-            free
-        } else {
-            let next = ids.last_key_value().map_or(0, |(number, _)| number + 1);
-            let (number, id) = Box::pin(self.leases.grant_from(next)).await?;
-            self.leases.by_number().insert(number, id);
-            // It may hold instances of an earlier process.
-            self.verify_at = Instant::now();
-            (number, id)
-        };
-        self.homes.insert(key.clone(), number);
-        self.records.insert(key.clone(), Record::on(lease));
-        Ok(lease)
-    }
-
     /// Reports the results that have changed.
     async fn report(&mut self, delayed: &BTreeSet<InstanceKey>) -> Result<(), Error> {
         let (mut writes, mut results) = (Vec::new(), Vec::new());
         for (key, record) in self.records.iter().filter(|(key, _)| !delayed.contains(*key)) {
             let (service, generation) = match (&record.registered, self.catalog.services.get(key)) {
                 (Some((service, generation)), _) => (service, Some(*generation)),
-                (None, Some(service)) if record.origin != Origin::Sent => (service, None),
+                (None, Some(service)) if record.origin != Origin::Sent && !record.is_outdated => (service, None),
                 (None, _) => continue,
             };
             for check in service.active_checks() {
@@ -532,25 +435,40 @@ impl Registrar {
 
     /// Deregisters the instances without a definition.
     async fn deregister(&mut self) -> Result<(), Error> {
-        let undefined: Vec<InstanceKey> = (self.records.keys())
-            .filter(|key| !self.catalog.services.contains_key(*key) && !self.is_delayed(key))
-            .cloned()
-            .collect();
-        let mut writes = Vec::new();
-        for key in undefined {
-            let generation = self.generation(&key).await?;
-            if generation.is_some() {
-                writes.push((key.clone(), Write::deregister(key.service, key.id, generation)));
-            } else {
-                self.records.remove(&key);
+        let (mut removals, mut unknown) = (Vec::new(), Vec::new());
+        for (key, record) in &self.records {
+            match record.registered {
+                _ if self.catalog.services.contains_key(key) || self.is_delayed(key) => {}
+                Some((_, generation)) => removals.push((key.clone(), generation, String::new())),
+                None => unknown.push(key.clone()),
             }
         }
+        let instances = self.instances(&unknown).await?;
+        for key in unknown {
+            match instances.get(&key).filter(|it| self.is_own(it)) {
+                Some(instance) => removals.push((key, instance.generation(), String::new())),
+                None => _ = self.records.remove(&key),
+            }
+        }
+        self.remove(removals).await
+    }
+
+    /// Deregisters instances, each with the ending of its log line.
+    async fn remove(&mut self, removals: Vec<(InstanceKey, Generation, String)>) -> Result<(), Error> {
+        let (writes, endings): (Vec<_>, Vec<_>) = (removals.into_iter())
+            .map(|(key, generation, ending)| {
+                (
+                    (key.clone(), Write::deregister(key.service, key.id, Some(generation))),
+                    ending,
+                )
+            })
+            .unzip();
         let mut failure = Ok(());
-        for (key, result) in self.write(writes).await {
+        for ((key, result), ending) in self.write(writes).await.into_iter().zip(endings) {
             match result {
                 Ok(_) => {
                     self.records.remove(&key);
-                    (self.log)(&format!("deregistered {key}"));
+                    (self.log)(&format!("deregistered {key}{ending}"));
                 }
                 Err(error) => failure = self.note_error(&key, error).and(failure),
             }
@@ -558,32 +476,7 @@ impl Registrar {
         failure
     }
 
-    /// Sends a batch for each namespace. Returns the results in the order of the writes.
-    async fn write(&self, writes: Vec<(InstanceKey, Write)>) -> Vec<(InstanceKey, Result<Written, Error>)> {
-        let mut results = Vec::new();
-        for batch in writes.chunk_by(|(one, _), (other, _)| one.namespace == other.namespace) {
-            let client = self.client.with_namespace(batch[0].0.namespace.clone());
-            let written = client.write_batch(batch.iter().map(|(_, write)| write.clone()).collect());
-            results.extend(written.await);
-        }
-        writes.into_iter().map(|(key, _)| key).zip(results).collect()
-    }
-
-    async fn instance(&self, key: &InstanceKey) -> Result<Option<ResolvedInstance>, Error> {
-        let client = self.client.with_namespace(key.namespace.clone());
-        match client.get_instance(&key.service, &key.id).await {
-            Ok(response) => Ok(Some(response.value)),
-            // A token that may not read the service has not registered it either.
-            Err(error) if matches!(error.reason(), Some(Reason::NotFound | Reason::PermissionDenied)) => Ok(None),
-            Err(error) => Err(error),
-        }
-    }
-
-    async fn own_instance(&self, key: &InstanceKey) -> Result<Option<ResolvedInstance>, Error> {
-        Ok(self.instance(key).await?.filter(|instance| self.is_own(instance)))
-    }
-
-    fn is_own(&self, instance: &ResolvedInstance) -> bool {
+    pub(crate) fn is_own(&self, instance: &ResolvedInstance) -> bool {
         instance.lease().is_some_and(|lease| self.leases.ids().contains(&lease))
     }
 
@@ -650,6 +543,7 @@ impl Record {
             origin: Origin::Sent,
             registered: None,
             reported: BTreeMap::new(),
+            is_outdated: false,
         }
     }
 

@@ -1,6 +1,6 @@
 //! The registration of the command of `quorate run`.
 
-use std::{sync::Arc, time::Duration};
+use std::{future::pending, sync::Arc, time::Duration};
 
 use quorate_client::{Error, Laggard, LeaseOptions, Propagation, Reason};
 use quorate_model::{
@@ -31,6 +31,9 @@ const READY_NOTICE_DELAY: Duration = Duration::from_secs(10);
 /// The longest delay of a stop by the drain, and again by the deregistration, if no member responds. It is longer than
 /// an election.
 pub(crate) const STOP_WRITE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The interval between tests whether the instance of a stopping command is drained.
+const REDRAIN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The most laggards of a drain that are printed.
 const LAGGARDS_MAX: usize = 5;
@@ -154,6 +157,34 @@ impl Wrapper {
         true
     }
 
+    /// Keeps the instance out of traffic while the command stops, also after a failed drain. Never returns.
+    pub async fn keep_drained(&self, is_drained: bool) {
+        let Some(registrar) = &self.registrar else {
+            return pending().await;
+        };
+        if !is_drained {
+            registrar.suspend_renewals();
+        }
+        loop {
+            if Box::pin(self.drain_if_enabled(registrar)).await.is_err() && !is_drained {
+                registrar.abandon().await;
+            }
+            sleep(REDRAIN_INTERVAL).await;
+        }
+    }
+
+    async fn drain_if_enabled(&self, registrar: &Registrar) -> Result<(), Error> {
+        let (client, key) = (&self.host.client, &self.options.key);
+        let instance = client.get_instance(&key.service, &key.id).await?.value;
+        if registrar.is_own(&instance) && instance.availability() == Availability::Enabled {
+            let generation = Some(instance.generation());
+            client
+                .set_availability(&key.service, &key.id, generation, Availability::Draining)
+                .await?;
+        }
+        Ok(())
+    }
+
     /// Deregisters the instance.
     pub async fn close(&self) {
         if let Some(registrar) = &self.registrar {
@@ -199,7 +230,17 @@ impl Wrapper {
 
     async fn wait_until_ready(&self, prober: &ProbeClient, target: &Endpoint) {
         let (started, mut is_reported) = (Instant::now(), false);
-        while let Err(reason) = self.readiness(prober, target).await {
+        let mut moved = self.registrar.as_ref();
+        loop {
+            // No guard may keep the lost address. The next grant withdraws this report.
+            if let Some(registrar) = moved
+                && registrar.abandon().await
+            {
+                moved = None;
+            }
+            let Err(reason) = self.readiness(prober, target).await else {
+                return;
+            };
             if !is_reported && started.elapsed() >= READY_NOTICE_DELAY {
                 (self.host.log)(&format!("{} is not registered yet: {reason}", self.options.key));
                 is_reported = true;

@@ -7,7 +7,8 @@
 use std::{
     io::{self, Write},
     mem,
-    sync::{Condvar, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    thread,
     time::Duration,
 };
 
@@ -16,7 +17,7 @@ const WAITING_BYTES_MAX: usize = 1 << 20;
 
 /// A bounded queue of log lines.
 #[derive(Debug, Default)]
-pub(crate) struct LogQueue {
+pub struct LogQueue {
     /// Locked only to copy or take lines, never during a write.
     state: Mutex<State>,
     changed: Condvar,
@@ -34,8 +35,18 @@ struct State {
 // === impl LogQueue ===
 
 impl LogQueue {
+    /// Starts the thread that writes the lines to stderr.
+    ///
+    /// # Errors
+    ///
+    /// The system refuses a further thread.
+    pub fn start(self: Arc<Self>) -> io::Result<()> {
+        let thread = thread::Builder::new().name("log".to_owned());
+        thread.spawn(move || self.write_to(io::stderr())).map(drop)
+    }
+
     /// Writes all lines to `output`. Never returns.
-    pub(super) fn write_to(&self, mut output: impl Write) {
+    fn write_to(&self, mut output: impl Write) {
         let mut reported = 0;
         loop {
             self.write_waiting(&mut output, &mut reported);
@@ -43,7 +54,7 @@ impl LogQueue {
     }
 
     /// Waits until all lines are written, at most `time_max`, because stderr may not be read.
-    pub(crate) fn flush(&self, time_max: Duration) {
+    pub fn flush(&self, time_max: Duration) {
         let is_busy = |state: &mut State| state.is_writing || !state.waiting.is_empty();
         // The result is only whether the wait timed out, and nothing else can be done then.
         let _ = self.changed.wait_timeout_while(self.lock(), time_max, is_busy);
@@ -104,8 +115,6 @@ impl Write for &LogQueue {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use tracing_subscriber::fmt;
 
     use super::*;

@@ -10,7 +10,7 @@ use super::Guarded;
 use crate::{
     agent::{
         directory::{agent, stop, write_service},
-        instances, new_directory, next_live_endpoint, wait_for_log, wait_for_states, write,
+        instances, new_directory, wait_for_liveness, wait_for_log, wait_for_states, write,
     },
     security::access::setup::revoke,
 };
@@ -114,24 +114,20 @@ async fn exact_clone_leaves_a_renewed_lease_to_its_guard() {
 
 #[tokio::test]
 #[ignore = "long: agent"]
-async fn former_port_does_not_return_after_a_lapse() {
+async fn agent_of_another_directory_is_no_predecessor() {
     let cluster = Cluster::start(1).await;
-    let directory = new_directory(&cluster, "services");
-    write(&directory, "web.hcl", r#"service { name = "web", port = 1 }"#);
-    let start = |name: &str| agent(&cluster, name, &directory, "--ttl=3s --address=192.0.2.1");
-    let first = start("first");
-    wait_for_states(&cluster, &["web passing enabled"]).await;
+    cluster.run_ok(&["guard", "raise", "--service=web"]).await;
+    let [one, other] = ["one", "other"].map(|name| new_directory(&cluster, name));
+    write(&one, "web.hcl", r#"service { name = "web", port = 1 }"#);
+    for directory in [&one, &other] {
+        write(directory, "db.hcl", r#"service { name = "db", port = 2 }"#);
+    }
+    let first = agent(&cluster, "first", &one, "--ttl=3s");
+    wait_for_log(&first, "registered default/web/").await;
     stop(first).await;
-    eventually(SETTLED_WITHIN, "the lease lapses", async || {
-        ensure(
-            instances(&cluster).await?[0].liveness() != Liveness::Live,
-            "it is live".to_owned(),
-        )
-    })
-    .await;
-    write(&directory, "web.hcl", r#"service { name = "web", port = 2 }"#);
-    assert_eq!(
-        next_live_endpoint(&cluster.client(), "web", || start("second")).await,
-        "192.0.2.1:2"
-    );
+    let second = agent(&cluster, "second", &other, "--ttl=3s");
+    wait_for_log(&second, "registered default/db/").await;
+    fs::remove_file(other.join("db.hcl")).unwrap();
+    wait_for_log(&second, "deregistered default/db/").await;
+    wait_for_liveness(&cluster, &[Liveness::Suspect]).await;
 }

@@ -1,19 +1,31 @@
 //! Finds the instances that the leases of a registrar hold, after a restart, an expiry or a restore.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, btree_map::Entry},
+    sync::Arc,
+};
 
 use quorate_client::{Error, LeaseState, Lifetime, Reason, RegisterOptions, Write};
 use quorate_model::{InstanceKey, InstanceSpec, LeaseId, Liveness, ResolvedInstance, SpecParts, Takeover};
-use tokio::time::timeout;
 
-use super::{Record, Registrar, Role, earlier_owners::has_missed_renewal, leases::SKIPPED_MAX};
+use super::{
+    Catalogs, Record, Registrar, Role, earlier_owners::has_missed_renewal, leases::SKIPPED_MAX, requests::Instances,
+};
 use crate::service::Service;
+
+/// The reason for an adoption.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Purpose<'a> {
+    /// The definitions may change while a request waits for the end of an outage.
+    Renew(&'a Catalogs),
+    Revoke,
+}
 
 // === impl Registrar ===
 
 impl Registrar {
     /// Gets the leases, and replaces all records, so that each service is registered again.
-    pub(super) async fn adopt(&mut self) -> Result<(), Error> {
+    pub(super) async fn adopt(&mut self, purpose: Purpose<'_>) -> Result<(), Error> {
         let (mut ids, mut records) = (BTreeMap::<usize, LeaseId>::new(), BTreeMap::new());
         let highest = self.homes.values().copied().max().unwrap_or_default();
         loop {
@@ -28,25 +40,24 @@ impl Registrar {
                 self.client.revoke_lease(id).await?;
                 break;
             }
-            if state.lapsed {
-                self.replace_outdated_results(&state.instances).await?;
-            }
-            self.client.renew(vec![id]).await?;
             ids.insert(number, id);
             (self.homes).extend(state.instances.iter().map(|key| (key.clone(), number)));
-            records.extend(state.instances.into_iter().map(|key| (key, Record::adopted(id))));
+            records.extend(state.instances.iter().map(|key| (key.clone(), Record::adopted(id))));
+            if let Purpose::Renew(catalogs) = purpose {
+                if state.lapsed {
+                    self.leases.wait_for_address().await;
+                    self.follow(catalogs);
+                    self.correct_lapsed(&state.instances, &mut records).await?;
+                }
+                // All of them, because the adoption of many leases can take longer than a TTL.
+                self.leases.revive(ids.values().copied().collect()).await?;
+            }
             if self.role == Role::Wrapper {
                 break;
             }
         }
-        if self.role == Role::Agent && self.leases.ids().is_empty() {
-            // The renewals have not begun yet.
-            let limit = Duration::from(self.leases.ttl()) / 3;
-            _ = timeout(limit, Box::pin(self.clear_former_leases(&records))).await;
-            Box::pin(self.abandon_all_but(&ids)).await?;
-        }
         *self.leases.by_number() = ids;
-        self.leases.set_lost(false);
+        self.leases.set_lost(matches!(purpose, Purpose::Revoke));
         self.records = records;
         self.refusals.clear();
         Ok(())
@@ -66,20 +77,6 @@ impl Registrar {
             }
             next = number + 1;
         }
-    }
-
-    /// A predecessor with another TTL or token has other leases, on which a guard would keep its deleted services.
-    async fn abandon_all_but(&self, ids: &BTreeMap<usize, LeaseId>) -> Result<(), Error> {
-        // These leases have another secret during the report, so that an interruption leaves them guarded.
-        let (usual, temporary) = (self.leases.secret(0), self.leases.secret(1));
-        for number in ids.keys() {
-            self.leases.grant(*number, Some(&temporary)).await?;
-        }
-        self.abandon().await;
-        for number in ids.keys() {
-            self.leases.grant(*number, Some(&usual)).await?;
-        }
-        Ok(())
     }
 
     /// Compares the records with the leases: an operator may have deregistered an instance, and a lease that was
@@ -103,19 +100,21 @@ impl Registrar {
         Ok(())
     }
 
-    /// The instance with this id on another lease, if the registration depends on it: after a refusal or a move,
-    /// or for the results of TTL checks.
-    pub(super) async fn predecessor(
-        &self,
-        key: &InstanceKey,
-        service: &Service,
-    ) -> Result<Option<ResolvedInstance>, Error> {
-        let is_taken = (self.refusals.get(key)).is_some_and(|it| it.reason == Some(Reason::AlreadyExists));
-        if !is_taken && self.former_owner.is_none() && service.active_checks().count() == service.checks.len() {
-            return Ok(None);
+    /// The instances with these ids on other leases, if a registration depends on them: after a refusal or a move, or
+    /// for the results of TTL checks.
+    pub(super) async fn predecessors(&self, due: &[(&InstanceKey, &Arc<Service>)]) -> Result<Instances, Error> {
+        let mut keys = Vec::new();
+        for &(key, service) in due {
+            let is_taken = (self.refusals.get(key)).is_some_and(|it| it.reason == Some(Reason::AlreadyExists));
+            let may_have_moved =
+                !self.former_owners.is_empty() || service.active_checks().count() < service.checks.len();
+            if is_taken || (may_have_moved && !self.records.get(key).is_some_and(Record::is_held)) {
+                keys.push(key.clone());
+            }
         }
-        let instance = self.instance(key).await?;
-        Ok(instance.filter(|it| !self.is_own(it)))
+        let mut instances = self.instances(&keys).await?;
+        instances.retain(|_, it| !self.is_own(it));
+        Ok(instances)
     }
 
     /// If the last lease of a wrapper is out of use, registers the instance with that incarnation and a TTL of its own.
@@ -179,17 +178,30 @@ impl Registrar {
 
     /// An owner ends with an address, so a restart at another address leads to another owner. A wrapper recognizes its
     /// predecessor by the endpoint. An agent waits for a missed renewal, because a running host may have the same name.
-    pub(super) async fn takeover(&self, predecessor: Option<&ResolvedInstance>) -> Takeover {
+    /// `silent` keeps the result for each lease during a pass.
+    pub(super) async fn takeover(
+        &self,
+        predecessor: Option<&ResolvedInstance>,
+        silent: &mut BTreeMap<LeaseId, bool>,
+    ) -> Takeover {
         let Some(instance) = predecessor.filter(|it| it.liveness() == Liveness::Live && self.is_related(it)) else {
             return Takeover::Forbidden;
         };
         let is_replaced = match (self.role, instance.lease()) {
-            _ if instance.spec().holder().owner == self.former_owner => true,
+            _ if self.is_former_owner(instance.spec().holder().owner.as_ref()) => true,
             (_, None) => false,
             (Role::Wrapper, Some(_)) => {
                 !self.has_enabled && instance.spec().endpoints().as_slice()[0].address == self.address
             }
-            (Role::Agent, Some(lease)) => self.lease_state(lease).await.is_ok_and(|it| has_missed_renewal(&it)),
+            (Role::Agent, Some(lease)) => match silent.entry(lease) {
+                Entry::Occupied(known) => *known.get(),
+                Entry::Vacant(unknown) => {
+                    let state = self.lease_state(lease).await;
+                    *unknown.insert(
+                        state.is_ok_and(|it| has_missed_renewal(&it) && self.leases.is_of_this_machine(&it.lease)),
+                    )
+                }
+            },
         };
         if is_replaced {
             Takeover::Allowed

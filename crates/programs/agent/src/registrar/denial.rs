@@ -7,7 +7,7 @@ use quorate_client::{Error, LeaseSecret};
 use quorate_model::InstanceKey;
 use tokio::time::{Instant, timeout};
 
-use super::{PASS_INTERVAL, Refusal, Registrar, Role};
+use super::{PASS_INTERVAL, Refusal, Registrar, Role, is_refusal};
 use crate::wrapper::STOP_WRITE_TIMEOUT;
 
 /// Reports continue for this many TTLs after a denial: a definition may be deleted before its lease lapses.
@@ -30,8 +30,8 @@ impl Registrar {
         self.denial_reports.start = now + PASS_INTERVAL;
         // A lease in use can have the same secret as an abandoned one, and may still be lapsed after a partition.
         if !self.leases.is_lost() {
-            let renewed = self.client.renew(self.leases.ids()).await;
-            if !matches!(renewed, Ok(_) | Err(Error::AccessDenied { .. })) {
+            let renewed = Box::pin(self.leases.renew()).await;
+            if !matches!(renewed, Ok(true) | Err(Error::AccessDenied { .. })) {
                 return;
             }
         }
@@ -43,15 +43,17 @@ impl Registrar {
     }
 
     /// Reports the stop of this process, so that no guard keeps the instances that it could not deregister.
-    pub(crate) async fn abandon(&self) {
+    /// Returns false if a further attempt may succeed.
+    pub(crate) async fn abandon(&self) -> bool {
         let reports = async {
             for secret in self.secrets() {
-                if self.client.abandon_leases(secret).await.is_err() {
-                    return;
+                if let Err(error) = self.client.abandon_leases(secret).await {
+                    return is_refusal(&error) && !error.is_retryable();
                 }
             }
+            true
         };
-        _ = timeout(STOP_WRITE_TIMEOUT, Box::pin(reports)).await;
+        timeout(STOP_WRITE_TIMEOUT, Box::pin(reports)).await == Ok(true)
     }
 
     /// The same for only the leases that the token may not use. It may have been refused since the last pass.

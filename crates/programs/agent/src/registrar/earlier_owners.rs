@@ -27,7 +27,7 @@ const READS_PER_TTL: u32 = 6;
 /// A lease that is renewed in this many reads belongs to a running agent. Unlike a time, a count excludes outages.
 const READS_MAX: u32 = 2 * READS_PER_TTL;
 
-/// The owner that an agent had at another address, with the seed of its secret.
+/// The owner that an agent had at another address or under another host name, with the seed of its secret.
 pub(crate) struct EarlierOwner {
     pub(crate) owner: Owner,
     pub(crate) seed: String,
@@ -62,8 +62,11 @@ impl Registrar {
     /// Continues with the leases of another address. The current leases are never renewed again, because that would
     /// return their lapsed instances with the lost address.
     pub(crate) fn replace_leases(&mut self, (options, mut seeds): (LeaseOptions, Seeds)) {
-        self.former_owner = self.leases.owner().cloned();
-        let former = self.former_owner.clone().map(|owner| EarlierOwner {
+        self.former_owners.retain(|it| Some(it) != options.owner.as_ref());
+        self.former_owners.splice(..0, self.leases.owner().cloned());
+        self.former_owners.truncate(OWNERS_MAX);
+        self.cleared_in = None;
+        let former = self.leases.owner().cloned().map(|owner| EarlierOwner {
             owner,
             seed: self.leases.seed().to_owned(),
             file: None,
@@ -85,6 +88,11 @@ impl Registrar {
             Arc::clone(&self.changed),
         ));
         self.renewals = start_renewals(&self.client, &self.leases);
+    }
+
+    /// Whether this process has had the owner.
+    pub(super) fn is_former_owner(&self, owner: Option<&Owner>) -> bool {
+        owner.is_some_and(|it| self.former_owners.contains(it))
     }
 
     pub(super) fn observe(&mut self, lease: Lease) {
@@ -140,9 +148,16 @@ impl Registrar {
     }
 
     async fn abandon_if_silent(&mut self, lease: &Lease) -> Result<(), Error> {
-        let is_silent = has_missed_renewal(&self.lease_state(lease.id).await?);
+        let state = self.lease_state(lease.id).await?;
+        let is_silent = self.is_former_owner(lease.owner.as_ref()) || has_missed_renewal(&state);
         if is_silent {
-            self.client.abandon_leases(self.share_secret(lease).await?).await?;
+            match self.client.abandon_leases(self.share_secret(lease).await?).await {
+                // An older cluster has no abandoned leases.
+                Err(error) if is_refusal(&error) && !error.is_retryable() => {
+                    self.deregister_undefined(state.instances).await?
+                }
+                reported => reported?,
+            }
         }
         if let Some(observed) = self.observed.get_mut(&lease.id) {
             observed.reads += 1;
@@ -162,15 +177,20 @@ impl Registrar {
         }
     }
 
-    /// An instance that stays in responses until the lease of an earlier owner lapses.
-    pub(super) async fn instance_of_earlier_owner(&self) -> Result<Option<InstanceKey>, Error> {
+    /// Revokes the leases that this process has had before a move. Returns an instance that stays in responses until
+    /// the lease of an earlier process lapses.
+    pub(super) async fn close_earlier_owners(&self) -> Result<Option<InstanceKey>, Error> {
+        let mut staying = None;
         for id in self.observed.keys() {
             match self.lease_state(*id).await {
-                Ok(mut state) if !state.lapsed && !state.instances.is_empty() => return Ok(state.instances.pop()),
+                Ok(state) if self.is_former_owner(state.lease.owner.as_ref()) => {
+                    _ = self.client.revoke_lease(*id).await?
+                }
+                Ok(mut state) if !state.lapsed => staying = staying.or(state.instances.pop()),
                 Err(error) if !is_ended_or_hidden(&error) => return Err(error),
                 Ok(_) | Err(_) => {}
             }
         }
-        Ok(None)
+        Ok(staying)
     }
 }

@@ -1,27 +1,21 @@
-//! The leases of a registrar, and their renewal.
+//! The leases of a registrar.
+
+mod renewal;
 
 use std::{
     collections::BTreeMap,
     fmt,
-    sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
 use quorate_client::{Client, Error, LeaseOptions, LeaseSecret, Reason};
-use quorate_model::{ClusterId, Epoch, Incarnation, Lease, LeaseId, LeaseTtl, Owner, Renewal};
-use tokio::{
-    sync::Notify,
-    time::{Instant, sleep_until, timeout},
-};
+use quorate_model::{Incarnation, Lease, LeaseId, LeaseTtl, Owner};
+use tokio::sync::{Notify, watch};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+pub(super) use self::renewal::History;
+use self::renewal::Renewals;
 use super::EarlierOwner;
-
-/// The interval between attempts after a failed renewal.
-const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The most consecutive leases that are skipped: four times those of the largest agent.
 pub(super) const SKIPPED_MAX: usize = 64;
@@ -48,8 +42,9 @@ pub(super) struct Leases {
     options: LeaseOptions,
     seeds: Seeds,
     ids: Mutex<BTreeMap<usize, LeaseId>>,
-    /// Set when a lease has ended or is denied, the host has moved, or the cluster was restored from a snapshot.
-    is_lost: AtomicBool,
+    /// Set when a lease has lapsed or is denied, the host has moved, or the cluster was restored from a snapshot.
+    is_lost: watch::Sender<bool>,
+    renewals: Mutex<Renewals>,
     changed: Arc<Notify>,
 }
 
@@ -74,7 +69,8 @@ impl Leases {
             options,
             seeds,
             ids: Mutex::default(),
-            is_lost: AtomicBool::new(true),
+            is_lost: watch::Sender::new(true),
+            renewals: Mutex::default(),
             changed,
         }
     }
@@ -92,11 +88,11 @@ impl Leases {
     }
 
     pub(super) fn is_lost(&self) -> bool {
-        self.is_lost.load(Ordering::Relaxed)
+        *self.is_lost.borrow()
     }
 
     pub(super) fn set_lost(&self, is_lost: bool) {
-        self.is_lost.store(is_lost, Ordering::Relaxed);
+        self.is_lost.send_replace(is_lost);
     }
 
     /// The secret with this number. All leases of an agent have the first one.
@@ -177,29 +173,5 @@ impl Leases {
             }
         }
         Ok(are_usable)
-    }
-
-    /// Renews the leases after each third of their TTL, independently of writes that may be slow.
-    pub(super) async fn renew_without_end(self: Arc<Self>) {
-        let interval = Duration::from(self.options.ttl) / 3;
-        let mut history: Option<(ClusterId, Epoch)> = None;
-        loop {
-            let (started, ids) = (Instant::now(), self.ids());
-            let mut pause = RETRY_INTERVAL;
-            // Lost leases get no results, so their instances must lapse unless they are adopted again.
-            if !ids.is_empty()
-                && !self.is_lost()
-                && let Ok(Ok(response)) = timeout(interval.max(RETRY_INTERVAL * 4), self.client.renew(ids)).await
-            {
-                let current = (response.header.cluster_id, response.header.epoch);
-                let is_restored = history.replace(current).is_some_and(|earlier| earlier != current);
-                if is_restored || response.value.iter().any(|it| it.renewal == Renewal::Unknown) {
-                    self.set_lost(true);
-                    self.changed.notify_one();
-                }
-                pause = interval;
-            }
-            sleep_until(started + pause).await;
-        }
     }
 }

@@ -2,9 +2,9 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use quorate_client::{Error, Lifetime, RegisterOptions};
+use quorate_client::{Error, Lifetime, Reason, RegisterOptions, Write};
 use quorate_model::{
-    CheckName, CheckOutput, Checks, Health, Holder, InstanceKey, InstanceSpec, InvalidValue, ResolvedInstance,
+    CheckName, CheckOutput, Checks, Health, Holder, InstanceKey, InstanceSpec, InvalidValue, LeaseId, ResolvedInstance,
     Takeover, Verdict, limits,
 };
 
@@ -32,39 +32,59 @@ pub(super) fn reported_checks(instance: &ResolvedInstance) -> Vec<(CheckName, He
 impl Registrar {
     /// Examines the instances whose writes were refused in this pass. Those of a denied token lapse.
     pub(super) async fn withdraw_outdated(&mut self, delayed: &BTreeSet<InstanceKey>) -> Result<(), Error> {
-        let refused: Vec<(InstanceKey, String)> = (self.refusals.iter())
-            .filter(|(key, _)| !delayed.contains(*key))
-            .filter(|(_, it)| !it.is_denial())
-            .map(|(key, it)| (key.clone(), format!("the definition is refused: {}", it.message)))
+        let refused: Vec<InstanceKey> = (self.refusals.iter())
+            .filter(|(key, it)| !delayed.contains(*key) && !it.is_denial() && it.reason != Some(Reason::AlreadyExists))
+            .map(|(key, _)| key.clone())
             .collect();
-        for (key, reason) in refused {
-            let Some((record, wanted)) = self.records.get(&key).zip(self.catalog.services.get(&key)) else {
+        let (mut reports, mut withdrawn) = (Vec::new(), Vec::new());
+        for (key, instance) in self.instances(&refused).await? {
+            let (Some(record), Some(wanted), Some(refusal)) = (
+                self.records.get(&key),
+                self.catalog.services.get(&key).cloned(),
+                self.refusals.get(&key),
+            ) else {
                 continue;
             };
             let registered = record.registered.as_ref().map(|(service, _)| service);
-            if registered == Some(wanted) {
+            if registered == Some(&wanted) {
                 continue;
             }
-            let (wanted, is_withdrawn) = (Arc::clone(wanted), registered.is_some_and(|it| it.is_incomplete()));
-            let written = match self.own_instance(&key).await? {
-                Some(it) if !self.is_outdated(&it, &wanted) => Box::pin(self.substitute(&it, &wanted, &reason)).await,
-                Some(it) if !is_withdrawn => self.withdraw(&it, &reason).await,
-                Some(_) | None => Ok(()),
+            let (lease, reason) = (record.lease, format!("the definition is refused: {}", refusal.message));
+            let withdraws = if !self.is_own(&instance) {
+                self.is_former_owner(instance.spec().holder().owner.as_ref())
+            } else if self.is_outdated(&instance, &wanted) {
+                !registered.is_some_and(|it| it.is_incomplete())
+            } else {
+                !self.substitute(&instance, &wanted, &reason, &mut reports)
             };
-            if let Err(error) = written {
-                self.note_error(&key, error)?;
+            if withdraws {
+                withdrawn.push((instance, lease, reason));
             }
         }
-        Ok(())
+        let mut failure = Box::pin(self.withdraw(withdrawn)).await;
+        for (key, written) in self.write(reports).await {
+            if let Err(error) = written {
+                failure = self.note_error(&key, error).and(failure);
+            }
+        }
+        failure
     }
 
-    /// Reports the worst result of the unregistered checks under the names that are no longer defined.
-    async fn substitute(&mut self, instance: &ResolvedInstance, wanted: &Service, reason: &str) -> Result<(), Error> {
+    /// Reports the worst result of the unregistered checks under the names that are no longer defined. Returns false if
+    /// a failure has no such name.
+    fn substitute(
+        &mut self,
+        instance: &ResolvedInstance,
+        wanted: &Service,
+        reason: &str,
+        reports: &mut Vec<(InstanceKey, Write)>,
+    ) -> bool {
         let (key, mut spare) = (instance.key(), reported_checks(instance));
         // As for an adopted instance, `report` now sends the results of the defined checks.
         if let Some(record) = self.records.get_mut(key) {
             record.origin = Origin::Inspected;
             record.registered = None;
+            record.is_outdated = false;
             record.reported.retain(|name, _| wanted.has_check(name));
         }
         let undecided = || (Verdict::Critical, CheckOutput::from_lossy(reason));
@@ -75,17 +95,17 @@ impl Registrar {
             .unwrap_or_else(|| (Verdict::Passing, CheckOutput::default()));
         spare.retain(|(name, _)| !wanted.has_check(name));
         if spare.is_empty() && worst.0 == Verdict::Critical {
-            return self.withdraw(instance, reason).await;
+            return false;
         }
         spare.retain(|(_, health)| *health != Health::from(worst.0));
-        let (client, generation) = (
-            self.client.with_namespace(key.namespace.clone()),
-            Some(instance.generation()),
-        );
         for (name, _) in spare {
-            Box::pin(client.report_check(&key.service, &key.id, generation, &name, worst.clone())).await?;
+            let (service, id, generation) = (key.service.clone(), key.id.clone(), Some(instance.generation()));
+            reports.push((
+                key.clone(),
+                Write::report_check(service, id, generation, name, worst.clone()),
+            ));
         }
-        Ok(())
+        true
     }
 
     /// Whether the local checks cannot decide the health of the registered instance.
@@ -103,35 +123,47 @@ impl Registrar {
             || (wanted.checks.iter()).any(|check| matches!(check.kind, CheckKind::Ttl(..)) && !has_ttl(&check.name))
     }
 
-    /// Adds a critical check, which no quota refuses. Deregisters the instance if even that is impossible.
-    async fn withdraw(&mut self, instance: &ResolvedInstance, reason: &str) -> Result<(), Error> {
-        let key = instance.key();
-        let client = self.client.with_namespace(key.namespace.clone());
-        let mut service = Service::without_checks(instance);
-        service.set_incomplete(reason);
-        if let (Ok(spec), Some(lease)) = (self.critical_spec(instance, &service), instance.lease()) {
+    /// Adds a critical check with the reason, which no quota refuses. Deregisters an instance if even that is impossible.
+    async fn withdraw(&mut self, instances: Vec<(ResolvedInstance, LeaseId, String)>) -> Result<(), Error> {
+        let (mut writes, mut sent, mut refused) = (Vec::new(), Vec::new(), Vec::new());
+        for (instance, lease, reason) in instances {
+            let (key, mut service) = (instance.key().clone(), Service::without_checks(&instance));
+            service.set_incomplete(&reason);
+            let Ok(spec) = self.critical_spec(&instance, &service) else {
+                refused.push((key, instance.generation(), reason));
+                continue;
+            };
+            let takeover = if self.is_own(&instance) {
+                Takeover::Forbidden
+            } else {
+                Takeover::Allowed
+            };
             let options = RegisterOptions {
                 spec,
-                takeover: Takeover::Forbidden,
+                takeover,
                 lifetime: Lifetime::Lease(lease),
             };
-            match Box::pin(client.register(&key.service, &key.id, options)).await {
-                Ok(response) => {
-                    if let Some(record) = self.records.get_mut(key) {
-                        record.registered = Some((Arc::new(service), response.value.generation));
-                        record.origin = Origin::Sent;
-                        record.reported.clear();
-                    }
-                    return Ok(());
+            writes.push((key.clone(), Write::register(key.service, key.id, options)));
+            sent.push((service, instance.generation(), reason));
+        }
+        let mut failure = Ok(());
+        for ((key, written), (service, generation, reason)) in self.write(writes).await.into_iter().zip(sent) {
+            match (written, self.records.get_mut(&key)) {
+                (Ok(written), Some(record)) => {
+                    record.registered = written.generation.map(|it| (Arc::new(service), it));
+                    record.origin = Origin::Sent;
+                    record.reported.clear();
                 }
-                Err(error) if is_refusal(&error) => {}
-                Err(error) => return Err(error),
+                (Ok(_), None) => {}
+                (Err(error), _) if is_refusal(&error) => refused.push((key, generation, reason)),
+                (Err(error), _) => failure = Err(error),
             }
         }
-        Box::pin(client.deregister(&key.service, &key.id, Some(instance.generation()))).await?;
-        self.records.remove(key);
-        (self.log)(&format!("deregistered {key}: {reason}"));
-        Ok(())
+        let removals = refused
+            .into_iter()
+            .map(|(key, generation, reason)| (key, generation, format!(": {reason}")))
+            .collect();
+        self.remove(removals).await.and(failure)
     }
 
     /// Keeps the registered checks, so that a return to the earlier definition adds nothing to a quota.

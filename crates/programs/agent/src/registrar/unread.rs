@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use quorate_client::Error;
-use quorate_model::{Check, CheckName, CheckState, InstanceKey, ResolvedInstance, traffic::Impairment};
+use quorate_model::{Availability, Check, CheckName, CheckState, InstanceKey, ResolvedInstance, traffic::Impairment};
 
 use super::{Origin, Registrar};
 use crate::service::{Catalog, Service, file_of, misses_check};
@@ -15,6 +15,8 @@ pub(super) enum Unread {
     Service(String, Arc<Service>),
     /// Some checks, with the names of the files that may contain them.
     Checks(Vec<String>, Vec<CheckName>),
+    /// Possibly the whole service, in a renamed file. A deregistration would end its drain.
+    Drained(Arc<Service>),
     /// Possibly a check of a service that has had no traffic yet.
     Suspect,
 }
@@ -27,9 +29,12 @@ pub(super) fn is_added(check: &Check, state: &CheckState) -> bool {
 // === impl Registrar ===
 
 impl Registrar {
-    /// Compares newly adopted instances, and those of new services, with the definitions.
+    /// Compares newly adopted instances, and those of new and deleted services, with the definitions.
     pub(super) async fn inspect(&mut self) -> Result<(), Error> {
-        let adopted = self.records.iter().filter(|(_, it)| it.origin == Origin::Adopted);
+        let has_unread = !self.defined.unread_files.is_empty();
+        let adopted = (self.records.iter()).filter(|(key, it)| {
+            it.origin == Origin::Adopted || (has_unread && it.is_held() && !self.catalog.services.contains_key(*key))
+        });
         let new = self
             .defined
             .services
@@ -39,16 +44,20 @@ impl Registrar {
         if keys.is_empty() {
             return Ok(());
         }
-        for key in keys {
-            let is_suspect = self.defined.suspects.contains_key(&key);
-            if (is_suspect || !self.defined.unread_files.is_empty()) && !self.unread.contains_key(&key) {
-                let instance = self.instance(&key).await?.filter(|it| self.is_related(it));
-                let is_new = instance.as_ref().is_none_or(misses_check);
-                let unread = instance.and_then(|it| Unread::of(&it, &self.defined));
-                if let Some(unread) = unread.or_else(|| (is_suspect && is_new).then_some(Unread::Suspect)) {
-                    self.unread.insert(key.clone(), unread);
-                }
+        let doubtful: Vec<_> = (keys.iter())
+            .filter(|key| (has_unread || self.defined.suspects.contains_key(*key)) && !self.unread.contains_key(*key))
+            .cloned()
+            .collect();
+        let instances = self.instances(&doubtful).await?;
+        for key in doubtful {
+            let instance = instances.get(&key).filter(|it| self.is_related(it));
+            let is_suspect = self.defined.suspects.contains_key(&key) && instance.is_none_or(misses_check);
+            let unread = instance.and_then(|it| Unread::of(it, &self.defined));
+            if let Some(unread) = unread.or(is_suspect.then_some(Unread::Suspect)) {
+                self.unread.insert(key, unread);
             }
+        }
+        for key in keys {
             if let Some(record) = self.records.get_mut(&key).filter(|it| it.origin == Origin::Adopted) {
                 record.origin = Origin::Inspected;
             }
@@ -82,6 +91,9 @@ impl Unread {
         if let Some(file) = file_of(instance.spec()).filter(|it| catalog.unread_files.contains_key(it)) {
             return Some(Self::Service(file, Arc::new(Service::without_checks(instance))));
         }
+        if !catalog.services.contains_key(instance.key()) && instance.availability() != Availability::Enabled {
+            return Some(Self::Drained(Arc::new(Service::without_checks(instance))));
+        }
         let service = catalog.services.get(instance.key()).filter(|it| !it.is_incomplete())?;
         let missing: Vec<_> = (instance.instance.checks())
             .filter(|(check, state)| !service.has_check(&check.name) && !is_added(check, state))
@@ -94,6 +106,10 @@ impl Unread {
         let defined = catalog.services.get(key);
         let (service, reason) = match self {
             Self::Service(file, service) => (service, catalog.unread_files.get(file)?),
+            Self::Drained(service) => (
+                service,
+                catalog.unread_files.values().next().filter(|_| defined.is_none())?,
+            ),
             Self::Suspect => (defined?, catalog.suspects.get(key)?),
             Self::Checks(files, names) => (
                 defined.filter(|it| !names.iter().all(|name| it.has_check(name)))?,
