@@ -154,7 +154,7 @@ impl Registrar {
             match self.client.abandon_leases(self.share_secret(lease).await?).await {
                 // An older cluster has no abandoned leases.
                 Err(error) if is_refusal(&error) && !error.is_retryable() => {
-                    self.deregister_undefined(state.instances).await?
+                    self.deregister_undefined(state.instances).await?;
                 }
                 reported => reported?,
             }
@@ -184,7 +184,7 @@ impl Registrar {
         for id in self.observed.keys() {
             match self.lease_state(*id).await {
                 Ok(state) if self.is_former_owner(state.lease.owner.as_ref()) => {
-                    _ = self.client.revoke_lease(*id).await?
+                    self.client.revoke_lease(*id).await?;
                 }
                 Ok(mut state) if !state.lapsed => staying = staying.or(state.instances.pop()),
                 Err(error) if !is_ended_or_hidden(&error) => return Err(error),
