@@ -30,7 +30,7 @@ pub(crate) use self::{
     forwarded::ForwardedSignals,
     tree::{ProcessTree, reap_orphans},
 };
-use crate::{failure::Failure, runtime::run_on_this_thread};
+use crate::{failure::Failure, output, runtime::run_on_this_thread};
 
 /// The program names with which this binary acts as a supervisor. Without `quorate` in them, the supervisor survives a
 /// kill of all processes with that name.
@@ -68,6 +68,7 @@ fn supervise(name: &str, arguments: &[OsString]) -> Result<WaitStatus, Failure> 
         let stdin = descendants::distinct_input(stdin);
         let mut tree = ProcessTree::spawn_with_input(Command::new(program).args(arguments), Some(&stdin))?;
         signals.catch_ignored();
+        output::queue_messages();
         let mut has_exited = false;
         let result = loop {
             let progress = async {

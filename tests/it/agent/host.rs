@@ -120,6 +120,75 @@ async fn instances_follow_a_new_address_and_stay_drained() {
     wait_for_instance("db", &["10.77.0.30:2", "draining"]).await;
 }
 
+/// A member at 10.77.0.1, and an agent that has registered `db` at 10.78.0.10 of the interface `one`.
+async fn agent_on_an_interface(files: &Path) -> [Process; 2] {
+    shell("ip addr add 10.77.0.1/32 dev lo; ip link add one up type veth peer name two; ip link set two up").await;
+    shell("ip addr add 10.78.0.10/24 dev one; ip route replace table local local 10.77.0.1 dev lo src 10.78.0.10")
+        .await;
+    let (member, directory) = (member(files, "10.77.0.1:7301"), files.join("services"));
+    fs::create_dir(&directory).unwrap();
+    write(&directory, "db.hcl", r#"service { name = "db", port = 1 }"#);
+    let line = format!("agent --ttl=3s {ENDPOINTS} {}", directory.display());
+    let agent = Process::start(files, "agent", line.split(' '));
+    wait_for_instance("db", &["10.78.0.10:1"]).await;
+    [member, agent]
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn address_is_replaced_while_its_link_is_down() {
+    if !is_isolated("address_is_replaced_while_its_link_is_down").await {
+        return;
+    }
+    let files = tempfile::tempdir().unwrap();
+    let _running = agent_on_an_interface(files.path()).await;
+    // Without its peer, the interface has no carrier.
+    for interface in ["one", "two"] {
+        shell(&format!("ip link set {interface} down")).await;
+        add_address(20).await;
+        wait_for_instance("db", &["10.77.0.20:1"]).await;
+        let route = "ip route replace table local local 10.77.0.1 dev lo src 10.78.0.10";
+        shell(&format!("ip link set {interface} up; {route}")).await;
+        wait_for_instance("db", &["10.78.0.10:1"]).await;
+        shell("ip addr del 10.77.0.20/32 dev lo").await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn address_that_returns_as_a_secondary_one_is_renewed_again() {
+    if !is_isolated("address_that_returns_as_a_secondary_one_is_renewed_again").await {
+        return;
+    }
+    let files = tempfile::tempdir().unwrap();
+    let [_member, agent] = agent_on_an_interface(files.path()).await;
+    shell("sysctl -qw net.ipv4.ip_nonlocal_bind=1; ip addr del 10.78.0.10/24 dev one").await;
+    shell("ip route replace table local local 10.77.0.1 dev lo src 127.0.0.1").await;
+    wait_for_log(&agent, "has lost the address 10.78.0.10").await;
+    wait_for_instance("db", &["lapsed"]).await;
+    shell("ip addr add 10.78.0.99/24 dev one; ip addr add 10.78.0.10/24 dev one").await;
+    shell("ip route replace table local local 10.77.0.1 dev lo src 10.78.0.10").await;
+    wait_for_instance("db", &["10.78.0.10:1", "passing"]).await;
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn second_agent_is_refused_at_another_mount_of_the_directory() {
+    if !is_isolated("second_agent_is_refused_at_another_mount_of_the_directory").await {
+        return;
+    }
+    let cluster = Cluster::start(1).await;
+    let [directory, mount] = ["services", "mount"].map(|name| new_directory(&cluster, name));
+    write(&directory, "web.hcl", r#"service { name = "web", port = 1 }"#);
+    shell(&format!("mount --bind {} {}", directory.display(), mount.display())).await;
+    let _first = agent(&cluster, "first", &directory, "");
+    wait_for_liveness(&cluster, &[Liveness::Live]).await;
+    let mut second = agent(&cluster, "second", &mount, "");
+    assert_eq!(second.wait_for_exit(SETTLED_WITHIN).await.code(), Some(1));
+    wait_for_log(&second, "another agent on this host").await;
+    shell(&format!("umount {}", mount.display())).await;
+}
+
 #[tokio::test]
 #[ignore = "long: agent"]
 async fn lost_address_does_not_return_after_a_lapse() {
@@ -257,6 +326,24 @@ async fn loopback_address_is_replaced_when_the_network_starts() {
     wait_for_log(&agent, "at 127.0.0.1:2").await;
     shell("ip addr add 10.77.0.1/32 dev lo").await;
     wait_for_instance("db", &["10.77.0.1:1"]).await;
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn loopback_endpoint_does_not_hide_the_route_to_another_member() {
+    if !is_isolated("loopback_endpoint_does_not_hide_the_route_to_another_member").await {
+        return;
+    }
+    shell("ip addr add 10.77.0.1/32 dev lo").await;
+    let (files, directory) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let _member = member(files.path(), "127.0.1.1:7301");
+    write(directory.path(), "db.hcl", r#"service { name = "db", port = 1 }"#);
+    let line = format!(
+        "agent --endpoints=127.0.1.1:7301,10.77.0.1:7301 {}",
+        directory.path().display()
+    );
+    let agent = Process::start(files.path(), "agent", line.split(' '));
+    wait_for_log(&agent, "at 10.77.0.1:1").await;
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! An agent that starts after the lapse of its leases returns nothing outdated.
+//! An agent returns nothing outdated after the lapse of its leases, or while new checks have no results.
 
 use std::{fs, path::PathBuf};
 
@@ -107,4 +107,55 @@ async fn drain_outlasts_a_renamed_and_invalid_file() {
     wait_for_states(&host.cluster, &["web critical draining"]).await;
     write(&host.directory, "all.toml", "[service]\nname = 'web'\nport = 1");
     wait_for_states(&host.cluster, &["web passing draining"]).await;
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn corrected_check_passes_beside_the_invalid_file_of_another_service() {
+    let (host, first) = Host::start("").await;
+    let alive = r#"check { service_id = "web", args = ["true"], interval = "1s", unknown = 1 }"#;
+    write(&host.directory, "alive.hcl", alive);
+    write(
+        &host.directory,
+        "proxy.hcl",
+        r#"service { name = "proxy", kind = "connect-proxy" }"#,
+    );
+    wait_for_log(&first, "agent-definition is critical: alive.hcl").await;
+    host.let_lapse(first).await;
+    // Its check is no longer recognizable.
+    write(&host.directory, "alive.hcl", r#"service { name = "other" "#);
+    let second = host.agent("second");
+    wait_for_log(&second, "agent-definition is critical: alive.hcl").await;
+    stop(second).await;
+    write(&host.directory, "alive.hcl", &alive.replace(", unknown = 1", ""));
+    let _third = host.agent("third");
+    wait_for_states(&host.cluster, &["web passing enabled"]).await;
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn former_port_is_critical_while_the_new_check_has_no_result() {
+    for restarts in [false, true] {
+        let (host, mut running) = Host::start(QUICK).await;
+        if restarts {
+            running.kill();
+        }
+        host.define("web", 2, &format!("{QUICK}\n{HANGING}"));
+        let _second = restarts.then(|| host.agent("second"));
+        wait_for_states(&host.cluster, &["web critical enabled"]).await;
+        host.define("web", 2, QUICK);
+        wait_for_states(&host.cluster, &["web passing enabled"]).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn failed_check_does_not_wait_for_the_first_result_of_another_one() {
+    let (host, _running) = Host::start(QUICK).await;
+    host.define(
+        "web",
+        1,
+        &format!("{}\n{HANGING}", QUICK.replace(r#""true""#, r#""sh", "-c", "exit 2""#)),
+    );
+    wait_for_states(&host.cluster, &["web critical enabled"]).await;
 }

@@ -272,3 +272,41 @@ async fn stopping_command_is_drained_after_an_outage_and_after_an_enable() {
         .await;
     wait_for_states(&cluster, DRAINING).await;
 }
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn instance_that_is_enabled_during_the_stop_delay_is_drained_again() {
+    let (cluster, host) = (Cluster::start(1).await, Loopback::claim());
+    let (mut wrapper, _) = wrap(&cluster, &host, "web", "--stop-delay=10m", SERVER).await;
+    let _listener = listen(&host);
+    wait_for_states(&cluster, ENABLED).await;
+    wrapper.signal(Signal::TERM);
+    // The first change may precede the end of the propagation.
+    for _ in 0..2 {
+        wait_for_states(&cluster, DRAINING).await;
+        let address = format!("--address={}", host.port(PORT).ip());
+        cluster.run_ok(&["enable", &address]).await;
+    }
+    wait_for_states(&cluster, DRAINING).await;
+    assert!(!wrapper.output().contains("stop"), "{}", wrapper.output());
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn wrapper_ends_leftovers_and_exits_while_its_stderr_is_full() {
+    let mut command = tokio::process::Command::new(binary_under_test());
+    let endpoints = format!("--endpoints={}", Loopback::claim().port(1));
+    command.args([
+        "run",
+        "--service=web",
+        "--port=1",
+        &endpoints,
+        "--",
+        "sh",
+        "-c",
+        "yes >&2 & exit 7",
+    ]);
+    let mut wrapper = command.stderr(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+    let status = tokio::time::timeout(SETTLED_WITHIN, wrapper.wait()).await.unwrap();
+    assert_eq!(status.unwrap().code(), Some(7));
+}

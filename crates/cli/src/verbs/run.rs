@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use quorate_agent::Wrapper;
 use rustix::process::Signal;
-use tokio::time::sleep;
+use tokio::time::timeout;
 
 use super::{Context, agent};
 use crate::{
@@ -38,7 +38,7 @@ pub(super) async fn run(context: &Context, args: &RunArgs) -> Result<ExitCode, F
         let drain = async {
             is_drained = wrapper.drain(args.wait_timeout).await;
             if is_drained {
-                sleep(args.stop_delay).await;
+                _ = timeout(args.stop_delay, Box::pin(wrapper.keep_drained(true))).await;
             }
         };
         let mut outcome = command.wait(Box::pin(drain)).await;

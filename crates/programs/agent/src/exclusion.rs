@@ -65,14 +65,21 @@ mod sockets {
     use std::{collections::BTreeSet, fs, io, os::unix::fs::MetadataExt as _, path::Path};
 
     use tokio::net::{UnixListener, UnixStream};
+    use xxhash_rust::xxh3::xxh3_64;
 
     use super::{Claim, RETRY_INTERVAL, sleep};
 
     fn names(directory: &Path) -> BTreeSet<String> {
         // A deployment may give a link another target.
         let paths = directory.canonicalize().into_iter().chain([directory.to_owned()]);
-        let hashes = paths.map(|path| xxhash_rust::xxh3::xxh3_64(path.as_os_str().as_encoded_bytes()));
+        let hashes = paths.map(|path| xxh3_64(path.as_os_str().as_encoded_bytes()));
+        // Another mount has another path. The time tells directories apart that have had the same inode.
+        let inode = directory.metadata().ok().and_then(|it| {
+            let identity = format!("{} {} {:?}", it.dev(), it.ino(), it.created().ok()?);
+            Some(xxh3_64(identity.as_bytes()))
+        });
         hashes
+            .chain(inode)
             .map(|hash| format!("\0quorate-agent:{}:{hash:016x}", crate::Host::name()))
             .collect()
     }

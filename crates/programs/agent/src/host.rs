@@ -1,8 +1,11 @@
 //! The name and the address of this host, and its connection to the cluster.
 
+mod addresses;
+
 use std::{
     future::pending,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
+    mem,
+    net::{IpAddr, SocketAddr},
     sync::Arc,
     time::Duration,
 };
@@ -12,6 +15,8 @@ use quorate_model::{Address, Clock, MemberAddress};
 use quorate_prober::{Dial, ProbeClient, ProbeConfig, ProbePolicy, Trust};
 use tokio::{net::lookup_host, time::sleep};
 
+pub(crate) use self::addresses::has;
+use self::addresses::{source_of_route, without_link};
 use crate::service::to_name;
 
 /// The interval between attempts to find the address.
@@ -90,14 +95,31 @@ impl Host {
         }
     }
 
-    /// Waits until the host has lost a detected address, or has got one of the `lost` addresses back, and reaches a member
-    /// from that address. A change of the routes alone does not count, so a host with several addresses keeps its choice.
+    /// Waits while the host lacks a detected address, or its interface is down and another one has the route.
+    pub(crate) async fn wait_for(&self, address: &Address) {
+        let Some(ip) = self.detected(address) else {
+            return;
+        };
+        // A bridge without ports has no carrier, and still leads to a member on this host.
+        while !has(ip) || (without_link().await.contains(&ip) && self.local_ip().await != Ok(ip)) {
+            sleep(FOLLOW_INTERVAL).await;
+        }
+    }
+
+    /// The IP address, unless a flag has set it.
+    pub(crate) fn detected(&self, address: &Address) -> Option<IpAddr> {
+        address.ip().filter(|_| self.address.is_none())
+    }
+
+    /// Waits until the host has lost a detected address or its link, or has got one of the `lost` addresses back, and
+    /// reaches a member from another address. A change of the routes alone does not count, so a host with several
+    /// addresses keeps its choice.
     pub(crate) async fn next_address(&self, current: &Address, lost: &mut Vec<IpAddr>) -> Address {
-        let Some(old) = current.ip().filter(|_| self.address.is_none()) else {
+        let Some(old) = self.detected(current) else {
             return pending().await;
         };
         // At the start of a host, the route to the members may appear after the default route.
-        let mut has_worked = false;
+        let (mut has_worked, mut was_present) = (false, true);
         loop {
             has_worked = has_worked || self.works_from(old).await;
             sleep(if old.is_loopback() {
@@ -106,8 +128,15 @@ impl Host {
                 FOLLOW_INTERVAL
             })
             .await;
-            let is_lost = !has_worked || old.is_loopback() || !has(old);
-            if (is_lost || lost.iter().copied().any(has))
+            let (down, is_present) = (without_link().await, has(old));
+            if mem::replace(&mut was_present, is_present) && !is_present {
+                (self.log)(&format!(
+                    "this host has lost the address {old}, whose leases are not renewed"
+                ));
+            }
+            let is_up = |ip: &IpAddr| has(*ip) && !down.contains(ip);
+            let is_lost = !has_worked || old.is_loopback() || !is_up(&old);
+            if (is_lost || lost.iter().any(is_up))
                 && let Ok(new) = self.local_ip().await
                 && new != old
                 && (is_lost || lost.contains(&new))
@@ -115,7 +144,7 @@ impl Host {
             {
                 (self.log)(&format!("the address of this host has changed from {old} to {new}"));
                 lost.insert(0, old);
-                lost.retain(|ip| !has(*ip));
+                lost.retain(|ip| !is_up(ip));
                 lost.truncate(LOST_ADDRESSES_MAX);
                 return new.into();
             }
@@ -158,32 +187,21 @@ impl Host {
     }
 }
 
-/// Whether this host has an address. Unlike `bind`, this test also works with `ip_nonlocal_bind`.
-pub(crate) fn has(ip: IpAddr) -> bool {
-    // A lack of file descriptors is no loss of the address.
-    source_of_route(SocketAddr::new(ip, 1)) == Some(ip) || UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).is_err()
-}
-
 /// The source address of the route to the first of these members that has one. Sends no packet to the member.
+/// A loopback address comes last, because Debian resolves the name of the host itself to 127.0.1.1.
 async fn source_towards(members: &[MemberAddress]) -> Option<IpAddr> {
+    let mut loopback = None;
     for member in members {
         let found = lookup_host(member.to_string()).await;
         let mut targets: Vec<SocketAddr> = found.into_iter().flatten().collect();
         // More programs listen on IPv4.
         targets.sort_by_key(SocketAddr::is_ipv6);
-        if let Some(ip) = targets.into_iter().find_map(source_of_route) {
-            return Some(ip);
+        for ip in targets.into_iter().filter_map(source_of_route) {
+            if !ip.is_loopback() {
+                return Some(ip);
+            }
+            loopback = loopback.or(Some(ip));
         }
     }
-    None
-}
-
-fn source_of_route(target: SocketAddr) -> Option<IpAddr> {
-    let any: IpAddr = match target {
-        SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-        SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-    };
-    let socket = UdpSocket::bind((any, 0)).ok()?;
-    socket.connect(target).ok()?;
-    Some(socket.local_addr().ok()?.ip())
+    loopback
 }

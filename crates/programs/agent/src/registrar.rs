@@ -44,7 +44,7 @@ use self::{
 };
 pub(crate) use self::{earlier_owners::EarlierOwner, leases::Seeds};
 use crate::{
-    Host, Log,
+    Host,
     monitor::Monitors,
     service::{Catalog, CheckResult, Service},
 };
@@ -74,7 +74,7 @@ pub(crate) enum Role {
 pub(crate) struct Registrar {
     client: Client,
     role: Role,
-    log: Log,
+    host: Host,
     address: Address,
     leases: Arc<Leases>,
     renewals: JoinSet<()>,
@@ -99,6 +99,8 @@ pub(crate) struct Registrar {
     must_confirm: bool,
     /// The time from the next report of a denial to the last one.
     denial_reports: Range<Instant>,
+    /// When the instances whose changed definitions still lack results are examined.
+    results_due_at: Option<Instant>,
     /// When an agent next repeats its grants.
     confirm_at: Instant,
     records: BTreeMap<InstanceKey, Record>,
@@ -183,14 +185,12 @@ impl Registrar {
         let verify_interval = Duration::from(options.ttl);
         let earlier_owners = mem::take(&mut seeds.earlier);
         let leases = Arc::new(Leases::new(client.clone(), options, seeds, Arc::clone(&changed)));
-        if host.address.is_none() {
-            leases.require(&address);
-        }
+        leases.require(host.detected(&address));
         let renewals = start_renewals(&client, &leases);
         Self {
             client,
             role,
-            log: host.log,
+            host: host.clone(),
             address,
             leases,
             renewals,
@@ -207,6 +207,7 @@ impl Registrar {
             homes: BTreeMap::new(),
             must_confirm: false,
             denial_reports: Instant::now()..Instant::now(),
+            results_due_at: None,
             confirm_at: Instant::now() + confirm_interval(verify_interval),
             records: BTreeMap::new(),
             refusals: BTreeMap::new(),
@@ -232,11 +233,11 @@ impl Registrar {
                 _ = Box::pin(self.abandon_earlier_owners()).await;
             }
             match passed {
-                Ok(()) if reported.take().is_some() => (self.log)("the cluster accepts requests again"),
+                Ok(()) if reported.take().is_some() => (self.host.log)("the cluster accepts requests again"),
                 Ok(()) => {}
                 Err(error) => {
                     if reported.replace(error.reason()) != Some(error.reason()) {
-                        (self.log)(&format!("cannot update the registry, retrying: {error}"));
+                        (self.host.log)(&format!("cannot update the registry, retrying: {error}"));
                     }
                     if error.reason() == Some(Reason::LeaseNotFound) {
                         self.leases.set_lost(true);
@@ -257,7 +258,7 @@ impl Registrar {
     /// Suspends the renewals until the next run, which registers all instances at this address.
     pub(crate) fn move_to(&mut self, address: Address) {
         self.suspend_renewals();
-        self.leases.require(&address);
+        self.leases.require(self.host.detected(&address));
         self.address = address;
     }
 
@@ -328,6 +329,7 @@ impl Registrar {
             self.homes.retain(|key, _| self.catalog.services.contains_key(key));
             self.inspected.retain(|key| self.catalog.services.contains_key(key));
             self.refusals.clear();
+            self.await_first_results();
         }
     }
 
@@ -361,6 +363,7 @@ impl Registrar {
             .collect();
         let registered = self.register().await;
         let withdrawn = Box::pin(self.withdraw_outdated(&delayed)).await;
+        let withdrawn = Box::pin(self.withdraw_undecided()).await.and(withdrawn);
         self.report(&delayed).await.and(registered).and(withdrawn)?;
         self.enable().await?;
         self.deregister().await
@@ -398,7 +401,7 @@ impl Registrar {
                 Ok(_) => {
                     if earlier != result.0 {
                         let health = Health::from(result.0);
-                        (self.log)(&format!("{key}: the check {name} is {health}: {}", result.1));
+                        (self.host.log)(&format!("{key}: the check {name} is {health}: {}", result.1));
                     }
                     record.reported.insert(name, result);
                 }
@@ -468,7 +471,7 @@ impl Registrar {
             match result {
                 Ok(_) => {
                     self.records.remove(&key);
-                    (self.log)(&format!("deregistered {key}{ending}"));
+                    (self.host.log)(&format!("deregistered {key}{ending}"));
                 }
                 Err(error) => failure = self.note_error(&key, error).and(failure),
             }
@@ -502,7 +505,7 @@ impl Registrar {
         let is_same_limit = |earlier: &Refusal| reason == Some(Reason::LimitExceeded) && earlier.reason == reason;
         let earlier = (self.refusals.get(key)).filter(|earlier| earlier.message == message || is_same_limit(earlier));
         if earlier.is_none() {
-            (self.log)(&format!("cannot write {key}, retrying: {message}"));
+            (self.host.log)(&format!("cannot write {key}, retrying: {message}"));
         }
         let is_held = self.records.get(key).is_some_and(Record::is_held);
         self.must_confirm |= reason == Some(Reason::PermissionDenied) && (is_held || earlier.is_none());

@@ -1,6 +1,10 @@
 //! The services that are to be registered, and their checks.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use quorate_model::{
     Address, Check, CheckName, CheckOptions, CheckOutput, Checks, Endpoint, InstanceKey, InstanceSpec, InvalidValue,
@@ -11,7 +15,7 @@ use quorate_model::{
 pub(crate) const FILE_KEY: &str = "agent-file";
 
 /// The name of the check that stands for those that cannot run.
-const MISSING_CHECK: &str = "agent-definition";
+pub(crate) const MISSING_CHECK: &str = "agent-definition";
 
 /// The verdict of a check, with its output.
 pub(crate) type CheckResult = (Verdict, CheckOutput);
@@ -22,6 +26,8 @@ pub(crate) struct Catalog {
     pub(crate) services: BTreeMap<InstanceKey, Arc<Service>>,
     /// Files that have not been valid since the start, each with the reason.
     pub(crate) unread_files: BTreeMap<String, String>,
+    /// The unread files that show neither a service nor a check, and so may contain any check.
+    pub(crate) opaque_files: BTreeSet<String>,
     /// Services that may miss a check, each with the reason. They are critical unless they are already registered.
     pub(crate) suspects: BTreeMap<InstanceKey, String>,
 }

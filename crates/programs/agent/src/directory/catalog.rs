@@ -119,10 +119,11 @@ impl Directory {
         for (name, error) in unread {
             if !error.targets.has_service && error.targets.ids.is_empty() {
                 unassigned.insert(name, error.reason(name));
+                catalog.opaque_files.insert(name.to_owned());
             }
-            let stem = name.rsplit_once('.').map_or(name, |(stem, _)| stem);
+            let stem = stem_of(name);
             for (key, &(file, definition)) in accepted {
-                let is_copy = definition.id == stem || file.strip_prefix(stem).is_some_and(|it| it.starts_with(' '));
+                let is_copy = definition.id == stem || originals_of(file).any(|it| it == stem);
                 if is_copy && self.origins.get(key) != Some(file) {
                     origins.remove(key);
                     catalog.suspects.insert(key.clone(), error.reason(name));
@@ -153,14 +154,19 @@ impl Directory {
     }
 
     /// Selects one definition for each id: that of the file that has had it so far, or else that of the file with the
-    /// shortest name, because copies get longer names.
+    /// shortest name, because copies get longer names. A copy returns the id to its original.
     fn accept(&self, messages: &mut BTreeSet<Message>) -> Accepted<'_> {
         let mut all = Vec::new();
         for (name, file) in &self.files {
             let services = file.definitions.iter().flat_map(|it| &it.services);
             all.extend(services.map(|definition| (name, definition)));
         }
-        all.sort_by_key(|(name, definition)| (self.origins.get(&definition.key) != Some(*name), name.len()));
+        let stems: HashSet<_> = all.iter().map(|(name, it)| (stem_of(name), &it.key.id)).collect();
+        all.sort_by_cached_key(|(name, definition)| {
+            let keeps_id = self.origins.get(&definition.key) == Some(*name)
+                && !originals_of(name).any(|stem| stems.contains(&(stem, &definition.key.id)));
+            (!keeps_id, name.len())
+        });
         let mut accepted = Accepted::new();
         let mut by_id = BTreeMap::new();
         for (name, definition) in all {
@@ -183,6 +189,17 @@ impl Directory {
     }
 }
 
+fn stem_of(file: &str) -> &str {
+    file.rsplit_once('.').map_or(file, |(stem, _)| stem)
+}
+
+/// The stems of the files from which a file may have been copied: `web` for `web (copy).json` and `web-copy.json`.
+fn originals_of(file: &str) -> impl Iterator<Item = &str> {
+    let separators = stem_of(file).match_indices([' ', '(', '-', '_', '.']);
+    let marks = separators.filter(move |(at, it)| matches!(*it, " " | "(") || file[at + 1..].starts_with("copy"));
+    marks.map(move |(at, _)| &file[..at])
+}
+
 /// Whether the name of a file contains an id as a word.
 fn mentions(file: &str, id: &str) -> bool {
     file.match_indices(id).any(|(at, _)| {
@@ -192,7 +209,7 @@ fn mentions(file: &str, id: &str) -> bool {
 
 /// Whether the name of a file consists of an id and a word for checks, in any order.
 fn names_check_of(file: &str, id: &str) -> bool {
-    let stem = file.rsplit_once('.').map_or(file, |(stem, _)| stem);
+    let stem = stem_of(file);
     let mut rests = stem.strip_prefix(id).into_iter().chain(stem.strip_suffix(id));
     rests.any(|rest| CHECK_WORDS.contains(&rest.trim_matches(['-', '_', '.'])))
 }

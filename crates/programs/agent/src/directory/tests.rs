@@ -259,6 +259,17 @@ fn copy_of_a_file_does_not_get_its_id_at_the_first_start() {
 }
 
 #[test]
+fn only_a_copy_returns_the_id_to_a_file_that_was_absent() {
+    for (other, port) in [("web (copy)", 1), ("web(1)", 1), ("web-copy", 1), ("web-2", 2)] {
+        let mut fixture = Fixture::new(false);
+        fixture.write(&format!("{other}.hcl"), &service("web", 2));
+        assert_eq!(fixture.scan(1).0, "h-web:2/0");
+        fixture.write("web.hcl", &service("web", 1));
+        assert_eq!(fixture.scan(2).0, format!("h-web:{port}/0"), "{other}");
+    }
+}
+
+#[test]
 fn copies_of_files_add_no_checks() {
     let mut fixture = Fixture::new(false);
     for (suffix, port) in [("", 1), (" (copy)", 2)] {

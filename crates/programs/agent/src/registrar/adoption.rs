@@ -45,7 +45,7 @@ impl Registrar {
             records.extend(state.instances.iter().map(|key| (key.clone(), Record::adopted(id))));
             if let Purpose::Renew(catalogs) = purpose {
                 if state.lapsed {
-                    self.leases.wait_for_address().await;
+                    self.host.wait_for(&self.address).await;
                     self.follow(catalogs);
                     self.correct_lapsed(&state.instances, &mut records).await?;
                 }
@@ -60,6 +60,7 @@ impl Registrar {
         self.leases.set_lost(matches!(purpose, Purpose::Revoke));
         self.records = records;
         self.refusals.clear();
+        self.await_first_results();
         Ok(())
     }
 

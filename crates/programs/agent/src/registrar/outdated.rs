@@ -1,15 +1,21 @@
-//! Takes an instance out of traffic while the cluster refuses its new endpoint, or a new check that fails.
+//! Takes an instance out of traffic while its new endpoint waits for results, or while the cluster refuses that endpoint
+//! or a new check that fails.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use quorate_client::{Error, Lifetime, Reason, RegisterOptions, Write};
 use quorate_model::{
     CheckName, CheckOutput, Checks, Health, Holder, InstanceKey, InstanceSpec, InvalidValue, LeaseId, ResolvedInstance,
     Takeover, Verdict, limits,
 };
+use tokio::time::Instant;
 
 use super::{Origin, Registrar, is_refusal, unread::is_added};
 use crate::service::{CheckKind, Service};
+
+/// The time for which a former endpoint stays while the checks of its successor run. Most checks need far less, and their
+/// instance then changes in one revision.
+const FIRST_RESULTS_WAIT: Duration = Duration::from_secs(1);
 
 /// The registered checks whose results come from this process.
 pub(super) fn reported_checks(instance: &ResolvedInstance) -> Vec<(CheckName, Health)> {
@@ -30,6 +36,35 @@ pub(super) fn reported_checks(instance: &ResolvedInstance) -> Vec<(CheckName, He
 // === impl Registrar ===
 
 impl Registrar {
+    /// Must be called when definitions or records have changed.
+    pub(super) fn await_first_results(&mut self) {
+        self.results_due_at.get_or_insert(Instant::now() + FIRST_RESULTS_WAIT);
+    }
+
+    /// Examines the instances whose registrations still wait for results. No check observes a former endpoint.
+    pub(super) async fn withdraw_undecided(&mut self) -> Result<(), Error> {
+        if self.results_due_at.is_none_or(|at| Instant::now() < at) {
+            return Ok(());
+        }
+        let waiting: Vec<_> = (self.catalog.services.iter())
+            .filter(|(key, service)| self.records.contains_key(*key) && self.lacks_results(service))
+            .map(|(key, _)| key.clone())
+            .collect();
+        let mut outdated = Vec::new();
+        for (key, instance) in self.instances(&waiting).await? {
+            if let Some((record, service)) = self.records.get(&key).zip(self.catalog.services.get(&key))
+                && self.is_own(&instance)
+                && self.is_outdated(&instance, service)
+            {
+                let reason = "the checks of the changed definition have no results yet".to_owned();
+                outdated.push((instance, record.lease, reason));
+            }
+        }
+        Box::pin(self.withdraw(outdated)).await?;
+        self.results_due_at = None;
+        Ok(())
+    }
+
     /// Examines the instances whose writes were refused in this pass. Those of a denied token lapse.
     pub(super) async fn withdraw_outdated(&mut self, delayed: &BTreeSet<InstanceKey>) -> Result<(), Error> {
         let refused: Vec<InstanceKey> = (self.refusals.iter())
@@ -50,14 +85,14 @@ impl Registrar {
                 continue;
             }
             let (lease, reason) = (record.lease, format!("the definition is refused: {}", refusal.message));
-            let withdraws = if !self.is_own(&instance) {
+            let must_leave = if !self.is_own(&instance) {
                 self.is_former_owner(instance.spec().holder().owner.as_ref())
             } else if self.is_outdated(&instance, &wanted) {
                 !registered.is_some_and(|it| it.is_incomplete())
             } else {
                 !self.substitute(&instance, &wanted, &reason, &mut reports)
             };
-            if withdraws {
+            if must_leave {
                 withdrawn.push((instance, lease, reason));
             }
         }

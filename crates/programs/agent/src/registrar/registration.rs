@@ -31,7 +31,7 @@ impl Registrar {
             let registered = self.records.get(key).and_then(|record| record.registered.as_ref());
             if registered.is_some_and(|(registered, _)| Arc::ptr_eq(registered, service) || registered == service)
                 || self.is_delayed(key)
-                || (!service.is_incomplete() && service.active_checks().any(|it| self.monitors.result(it).is_none()))
+                || (self.lacks_results(service) && !self.hides_failure(key, service))
                 || self.has_successor(key).await?
             {
                 continue;
@@ -89,6 +89,16 @@ impl Registrar {
         failure
     }
 
+    pub(super) fn lacks_results(&self, service: &Service) -> bool {
+        !service.is_incomplete() && service.active_checks().any(|it| self.monitors.result(it).is_none())
+    }
+
+    /// Whether a check has failed while the instance still has its former definition, which may lack that check.
+    fn hides_failure(&self, key: &InstanceKey, service: &Service) -> bool {
+        let mut results = service.active_checks().filter_map(|it| self.monitors.result(it));
+        self.records.get(key).is_some_and(Record::is_held) && results.any(|(verdict, _)| verdict == Verdict::Critical)
+    }
+
     fn note_registered(&mut self, key: &InstanceKey, service: &Arc<Service>, written: Written, is_resumed: bool) {
         let (Some(record), Some(generation)) = (self.records.get_mut(key), written.generation) else {
             return;
@@ -102,7 +112,7 @@ impl Registrar {
             if service.uses_host_address {
                 endpoint.address = self.address.clone();
             }
-            (self.log)(&format!("registered {key} at {endpoint}"));
+            (self.host.log)(&format!("registered {key} at {endpoint}"));
         }
     }
 

@@ -7,7 +7,7 @@ use quorate_client::{Error, Write};
 use quorate_model::{Availability, CheckName, CheckOutput, Health, InstanceKey, ResolvedInstance, Verdict};
 
 use super::{Record, Registrar, is_refusal, outdated::reported_checks, unread::is_added};
-use crate::service::{CheckKind, CheckResult, Service};
+use crate::service::{CheckKind, CheckResult, MISSING_CHECK, Service};
 
 fn not_run() -> CheckResult {
     (
@@ -76,10 +76,12 @@ impl Registrar {
         let mut results = Vec::new();
         for (name, _) in reported_checks(instance) {
             let defined = service.active_checks().find(|it| it.name == name && !is_outdated);
-            results.push((
-                name,
-                defined.and_then(|it| self.monitors.result(it)).unwrap_or_else(not_run),
-            ));
+            // The output of a stand-in names the file that may still be invalid.
+            let stand_in = (instance.instance.checks())
+                .find(|(check, _)| check.name == name && name.as_str() == MISSING_CHECK)
+                .map(|(_, state)| (Verdict::Critical, state.output.clone()));
+            let result = defined.and_then(|it| self.monitors.result(it)).or(stand_in);
+            results.push((name, result.unwrap_or_else(not_run)));
         }
         if results.is_empty() && is_outdated {
             let with_ttl = instance

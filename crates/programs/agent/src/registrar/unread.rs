@@ -6,7 +6,7 @@ use quorate_client::Error;
 use quorate_model::{Availability, Check, CheckName, CheckState, InstanceKey, ResolvedInstance, traffic::Impairment};
 
 use super::{Origin, Registrar};
-use crate::service::{Catalog, Service, file_of, misses_check};
+use crate::service::{Catalog, MISSING_CHECK, Service, file_of, misses_check};
 
 /// The part of an instance that no valid file defines.
 #[derive(Debug)]
@@ -14,7 +14,7 @@ pub(super) enum Unread {
     /// The whole service, with the name of its file.
     Service(String, Arc<Service>),
     /// Some checks, with the names of the files that may contain them.
-    Checks(Vec<String>, Vec<CheckName>),
+    Checks(BTreeSet<String>, Vec<CheckName>),
     /// Possibly the whole service, in a renamed file. A deregistration would end its drain.
     Drained(Arc<Service>),
     /// Possibly a check of a service that has had no traffic yet.
@@ -95,11 +95,20 @@ impl Unread {
             return Some(Self::Drained(Arc::new(Service::without_checks(instance))));
         }
         let service = catalog.services.get(instance.key()).filter(|it| !it.is_incomplete())?;
-        let missing: Vec<_> = (instance.instance.checks())
-            .filter(|(check, state)| !service.has_check(&check.name) && !is_added(check, state))
-            .map(|(check, _)| check.name.clone())
-            .collect();
-        (!missing.is_empty()).then(|| Self::Checks(catalog.unread_files.keys().cloned().collect(), missing))
+        let (mut files, mut missing) = (BTreeSet::new(), Vec::new());
+        for (check, state) in instance.instance.checks() {
+            if !service.has_check(&check.name) && !is_added(check, state) {
+                // A stand-in has the name of its file in the output. The check may have been corrected since.
+                let may_contain = |file: &&String| {
+                    check.name.as_str() != MISSING_CHECK
+                        || catalog.opaque_files.contains(*file)
+                        || state.output.as_str().starts_with(file.as_str())
+                };
+                files.extend(catalog.unread_files.keys().filter(may_contain).cloned());
+                missing.push(check.name.clone());
+            }
+        }
+        (!files.is_empty()).then_some(Self::Checks(files, missing))
     }
 
     fn critical_service(&self, key: &InstanceKey, catalog: &Catalog) -> Option<Service> {

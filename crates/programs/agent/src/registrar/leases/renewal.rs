@@ -8,8 +8,8 @@ use std::{
 
 use futures::future::try_join_all;
 use quorate_client::{Error, Reason};
-use quorate_model::{Address, ClusterId, Epoch, LeaseId, Renewal};
-use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+use quorate_model::{ClusterId, Epoch, LeaseId, Renewal};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::Leases;
 use crate::host;
@@ -31,15 +31,8 @@ pub(super) struct Renewals {
 
 impl Leases {
     /// Ties the renewals to a detected address.
-    pub(crate) fn require(&self, address: &Address) {
-        // The test always fails for a secondary address of an interface.
-        self.renewals().required = address.ip().filter(|ip| host::has(*ip));
-    }
-
-    pub(crate) async fn wait_for_address(&self) {
-        while !self.has_address() {
-            sleep(RETRY_INTERVAL).await;
-        }
+    pub(crate) fn require(&self, ip: Option<IpAddr>) {
+        self.renewals().required = ip;
     }
 
     /// The history of the last renewal.
