@@ -168,7 +168,8 @@ class Chart(release.Namespace):
         empty = dict.fromkeys(sections - {"resources", "toolResources", "podSecurityContext"})
         nested = {"dns": {"service": None}, "sync": {"import": None}, "mirrors": {"west": None}}
         expected = self.shell("helm template quorate deploy/helm")
-        for values in (empty, nested, {"global": None, "enabled": True}):
+        entries = {"settings": {"tls_mode": None, "log_format": None}, "podLabels": {"team": None}}
+        for values in (empty, nested, entries, {"global": None, "enabled": True}):
             (self.directory / "empty.json").write_text(json.dumps(values))
             self.assertEqual(self.shell("helm template quorate deploy/helm -f empty.json"), expected)
 

@@ -526,12 +526,18 @@ async fn hash_that_no_secret_can_have_is_refused() {
 
 #[tokio::test]
 #[ignore = "long: agent"]
-async fn agent_that_restarts_in_a_read_only_cluster_reports_a_failed_check() {
+async fn agent_in_a_read_only_cluster_reports_results_and_withdraws_outdated_instances() {
     let cluster = Cluster::start(1).await;
     let directory = new_directory(&cluster, "services");
-    write_service(&directory, "web", 0, "true", ("1s", "30s"));
+    for name in ["db", "old", "web"] {
+        write_service(&directory, name, 0, "true", ("1s", "30s"));
+    }
     let first = agent(&cluster, "first", &directory, "--allow-scripts --ttl=1h");
-    wait_for_states(&cluster, &["web passing enabled"]).await;
+    wait_for_states(
+        &cluster,
+        &["db passing enabled", "old passing enabled", "web passing enabled"],
+    )
+    .await;
     stop(first).await;
     let member = cluster.member(1);
     let mut full = member.environment();
@@ -547,5 +553,17 @@ async fn agent_that_restarts_in_a_read_only_cluster_reports_a_failed_check() {
     write_service(&directory, "web", 0, "exit 2", ("1s", "30s"));
     let second = agent(&cluster, "second", &directory, "--allow-scripts --ttl=1h");
     wait_for_log(&second, "is critical").await;
-    wait_for_states(&cluster, &["web critical enabled"]).await;
+    wait_for_states(
+        &cluster,
+        &["db passing enabled", "old passing enabled", "web critical enabled"],
+    )
+    .await;
+    // A deleted file, an edited check and a new port.
+    fs::remove_file(directory.join("old.toml")).unwrap();
+    write_service(&directory, "web", 0, "true", ("1s", "20s"));
+    let moved = fs::read_to_string(directory.join("db.toml"))
+        .unwrap()
+        .replace("80", "81");
+    write(&directory, "db.toml", &moved);
+    wait_for_states(&cluster, &["db critical enabled", "web passing enabled"]).await;
 }

@@ -1,11 +1,16 @@
 //! An operator's decision outlasts a pause of the registering process, in which its instance expires.
 
+use std::time::Duration;
+
 use quorate_client::LeaseOptions;
-use quorate_model::LeaseTtl;
+use quorate_model::{LeaseTtl, Liveness};
 use quorate_tests::{Cluster, Loopback};
 use rustix::process::Signal;
 
-use super::{instances, line, start, wait_for_states};
+use super::{
+    directory::{agent, stop},
+    instances, line, new_directory, start, wait_for_liveness, wait_for_states, write,
+};
 
 #[tokio::test]
 async fn drain_and_disable_outlast_a_pause_of_the_wrapper_and_of_the_rust_client() {
@@ -56,4 +61,28 @@ async fn pause(takes_incarnations: bool) {
         process.signal(Signal::CONT);
     }
     wait_for_states(&cluster, &["db passing draining", "web passing disabled"]).await;
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn agent_does_not_use_a_foreign_lease_with_its_incarnation_and_another_ttl() {
+    let cluster = Cluster::start(1).await;
+    let directory = new_directory(&cluster, "services");
+    write(&directory, "web.hcl", r#"service { name = "web", port = 1 }"#);
+    let first = agent(&cluster, "first", &directory, "--ttl=3s --deregister-on-stop");
+    wait_for_liveness(&cluster, &[Liveness::Live]).await;
+    let holder = instances(&cluster).await.unwrap()[0].spec().holder().clone();
+    stop(first).await;
+    let options = LeaseOptions {
+        owner: holder.owner,
+        ttl: Duration::from_secs(86_400).try_into().unwrap(),
+        remove_after: None,
+    };
+    let client = cluster.client();
+    let granted = client.grant_lease_with_secret(options, holder.incarnation.unwrap(), None);
+    granted.await.unwrap();
+    let mut second = agent(&cluster, "second", &directory, "--ttl=3s");
+    wait_for_liveness(&cluster, &[Liveness::Live]).await;
+    second.kill();
+    wait_for_liveness(&cluster, &[Liveness::Lapsed]).await;
 }

@@ -3,7 +3,7 @@
 use std::{fs, path::PathBuf};
 
 use quorate_model::Liveness;
-use quorate_tests::{Cluster, Process};
+use quorate_tests::{Cluster, Process, SETTLED_WITHIN, ensure, eventually};
 
 use super::{
     directory::{agent, stop},
@@ -158,4 +158,31 @@ async fn failed_check_does_not_wait_for_the_first_result_of_another_one() {
         &format!("{}\n{HANGING}", QUICK.replace(r#""true""#, r#""sh", "-c", "exit 2""#)),
     );
     wait_for_states(&host.cluster, &["web critical enabled"]).await;
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn service_that_loses_its_check_to_a_wrong_id_is_critical_with_the_reason() {
+    let (host, mut running) = Host::start(QUICK).await;
+    let separate = |id: &str| format!(r#"check {{ service_id = {id:?}, args = ["true"], interval = "1s" }}"#);
+    let wait_for_checks = async |count: usize, output: &str| {
+        eventually(SETTLED_WITHIN, output, async || {
+            let found = instances(&host.cluster).await?;
+            let states = found.first().map(|it| it.instance.check_states()).unwrap_or_default();
+            let has_output = states.iter().any(|it| it.output.as_str().contains(output));
+            ensure(states.len() == count && has_output, format!("{states:?}"))
+        })
+        .await;
+    };
+    write(&host.directory, "more.hcl", &separate("web"));
+    wait_for_checks(2, "").await;
+    write(&host.directory, "more.hcl", &separate("wbe"));
+    wait_for_checks(2, r#"more.hcl:1: no service has the id "wbe""#).await;
+    running.kill();
+    host.define("web", 2, QUICK);
+    let second = host.agent("second");
+    wait_for_log(&second, "web at 192.0.2.1:2").await;
+    wait_for_states(&host.cluster, &["web critical enabled"]).await;
+    write(&host.directory, "more.hcl", &separate("web"));
+    wait_for_states(&host.cluster, &["web passing enabled"]).await;
 }

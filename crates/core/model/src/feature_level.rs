@@ -77,6 +77,9 @@ impl FeatureLevel {
     /// The level from which a drain or a disable outlasts the expiry of its instance.
     pub const RETAINED_DRAINS: Self = Self(4);
 
+    /// The level from which a critical check without a TTL has the output of its last report.
+    pub const FAILURE_OUTPUTS: Self = Self(4);
+
     /// The level from which neither locks nor the deletions of other prefixes block a rollback.
     pub const UNDO: Self = Self(4);
 

@@ -1,9 +1,17 @@
 //! Keeps the services of a directory registered.
 
-use std::{io, path, sync::Arc, time::Duration};
+use std::{
+    io, path,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
+use futures::{StreamExt as _, stream};
 use quorate_client::Error;
-use quorate_model::{Consistency, LeaseTtl, Propagate};
+use quorate_model::{Consistency, InstanceKey, LeaseTtl, Propagate};
 use quorate_prober::Trust;
 use tokio::{
     sync::watch,
@@ -14,7 +22,7 @@ use tokio::{
 use crate::{
     Directory, Host, exclusion,
     identity::Identity,
-    registrar::{Registrar, Role},
+    registrar::{READS_MAX, Registrar, Role},
     service::{Catalog, file_of, misses_check},
     wrapper::STOP_WRITE_TIMEOUT,
 };
@@ -141,23 +149,25 @@ async fn deregister(registrar: Option<Registrar>, host: &Host) -> Result<(), Str
 /// Gives each id that several files use to the file that its instance names. Waits while the cluster is down.
 async fn restore_origins(directory: &mut Directory, host: &Host) {
     let client = host.client.with_consistency(Consistency::Linearizable);
-    for key in directory.contested() {
+    let is_reported = AtomicBool::new(false);
+    let origin = async |key: InstanceKey| {
         let client = client.with_namespace(key.namespace.clone());
-        let mut is_reported = false;
-        let file = loop {
+        loop {
             match client.get_instance(&key.service, &key.id).await {
                 // A copy may have stood in for an invalid file.
-                Ok(response) => break file_of(response.value.spec()).filter(|_| !misses_check(&response.value)),
-                Err(Error::Refused { .. } | Error::AccessDenied { .. }) => break None,
-                Err(error) if !is_reported => (host.log)(&format!("cannot register yet, retrying: {error}")),
-                Err(_) => {}
+                Ok(response) if misses_check(&response.value) => return None,
+                Ok(response) => return Some((key, file_of(response.value.spec())?)),
+                Err(Error::Refused { .. } | Error::AccessDenied { .. }) => return None,
+                Err(_) if is_reported.swap(true, Ordering::Relaxed) => {}
+                Err(error) => (host.log)(&format!("cannot register yet, retrying: {error}")),
             }
-            is_reported = true;
             sleep(SCAN_INTERVAL).await;
-        };
-        if let Some(file) = file {
-            directory.set_origin(key, file);
         }
+    };
+    // The leases are not renewed meanwhile.
+    let reads = stream::iter(directory.contested()).map(origin).buffered(READS_MAX);
+    for (key, file) in Box::pin(reads.collect::<Vec<_>>()).await.into_iter().flatten() {
+        directory.set_origin(key, file);
     }
 }
 

@@ -120,7 +120,9 @@ impl Runner {
             let ((verdict, output), took) = self.run(&check, is_slow).await;
             is_slow = took >= SLOW_AFTER.min(check.timeout);
             let is_new = result.borrow().as_ref().is_none_or(|(old_verdict, old_output)| {
-                *old_verdict != verdict || (*old_output != output && published.elapsed() >= OUTPUT_INTERVAL)
+                // The cluster keeps the first output of the other verdicts.
+                let has_new_reason = verdict == Verdict::Critical && *old_output != output;
+                *old_verdict != verdict || (has_new_reason && published.elapsed() >= OUTPUT_INTERVAL)
             });
             if streak.add(verdict, check.pace).is_some() && is_new {
                 result.send_replace(Some((verdict, output)));

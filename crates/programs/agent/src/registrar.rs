@@ -23,7 +23,7 @@ use std::{
     time::Duration,
 };
 
-use futures::future::join_all;
+use futures::{StreamExt as _, future::join_all, stream};
 use quorate_client::{Client, Error, LeaseOptions, Reason, Write};
 use quorate_model::{
     Address, Availability, CheckName, CheckOutput, Consistency, Generation, Health, InstanceKey, LeaseId, Liveness,
@@ -42,7 +42,7 @@ use self::{
     leases::{History, Leases},
     unread::Unread,
 };
-pub(crate) use self::{earlier_owners::EarlierOwner, leases::Seeds};
+pub(crate) use self::{earlier_owners::EarlierOwner, leases::Seeds, requests::READS_MAX};
 use crate::{
     Host,
     monitor::Monitors,
@@ -154,6 +154,8 @@ fn is_refusal(error: &Error) -> bool {
         error,
         Error::Refused { .. } | Error::AccessDenied { .. } | Error::InvalidArgument { .. }
     );
+    // A read-only cluster refuses registrations, and still accepts results and deregistrations.
+    let is_permanent = is_permanent || error.reason() == Some(Reason::ReadOnly);
     is_permanent && !matches!(error.reason(), Some(Reason::LeaseNotFound | Reason::LeaseLapsed))
 }
 
@@ -310,20 +312,28 @@ impl Registrar {
 
     /// Waits until all members and watchers have applied `close`. Returns whether they have.
     pub(crate) async fn propagate_close(&self, wait: Propagate) -> bool {
-        let mut is_complete = true;
-        for (key, record) in &self.records {
-            if let Some((_, generation)) = record.registered {
-                let client = self.client.with_namespace(key.namespace.clone()).with_propagation(wait);
-                let response = client.deregister(&key.service, &key.id, Some(generation)).await;
-                is_complete &= response.is_ok_and(|it| it.value.propagation.is_some_and(|it| it.is_complete()));
-            }
-        }
-        is_complete
+        // The barrier of one instance covers its whole service.
+        let by_service: BTreeMap<_, _> = (self.records.iter())
+            .filter_map(|(key, record)| Some((key.service_key(), (key, record.registered.as_ref()?.1))))
+            .collect();
+        let propagate = async |(key, generation): (&InstanceKey, Generation)| {
+            let client = self.client.with_namespace(key.namespace.clone()).with_propagation(wait);
+            let response = client.deregister(&key.service, &key.id, Some(generation)).await;
+            response.is_ok_and(|it| it.value.propagation.is_some_and(|it| it.is_complete()))
+        };
+        let barriers: Vec<_> = by_service.into_values().map(|it| Box::pin(propagate(it))).collect();
+        let results: Vec<bool> = stream::iter(barriers).buffer_unordered(READS_MAX).collect().await;
+        !results.contains(&false)
     }
 
     fn follow(&mut self, catalogs: &Catalogs) {
         let catalog = Arc::clone(&catalogs.borrow());
         if !Arc::ptr_eq(&catalog, &self.defined) {
+            // The file of a lost check may still be there, with a wrong `service_id`.
+            let checks = |catalog: &Catalog, key: &InstanceKey| catalog.services.get(key).map(|it| it.checks.len());
+            if !catalog.unassigned_checks.is_empty() {
+                (self.inspected).retain(|key| checks(&catalog, key) >= checks(&self.defined, key));
+            }
             self.defined = catalog;
             self.update_catalog();
             self.homes.retain(|key, _| self.catalog.services.contains_key(key));
@@ -364,9 +374,10 @@ impl Registrar {
         let registered = self.register().await;
         let withdrawn = Box::pin(self.withdraw_outdated(&delayed)).await;
         let withdrawn = Box::pin(self.withdraw_undecided()).await.and(withdrawn);
-        self.report(&delayed).await.and(registered).and(withdrawn)?;
-        self.enable().await?;
-        self.deregister().await
+        let reported = self.report(&delayed).await;
+        let deregistered = self.deregister().await;
+        reported.and(registered).and(withdrawn).and(deregistered)?;
+        self.enable().await
     }
 
     /// Reports the results that have changed.
@@ -501,8 +512,9 @@ impl Registrar {
     }
 
     fn refuse(&mut self, key: &InstanceKey, reason: Option<Reason>, message: String) {
-        // The refusal by a quota contains the usage, which changes between attempts.
-        let is_same_limit = |earlier: &Refusal| reason == Some(Reason::LimitExceeded) && earlier.reason == reason;
+        // These refusals contain a usage, which changes between attempts.
+        let is_limit = matches!(reason, Some(Reason::LimitExceeded | Reason::ReadOnly));
+        let is_same_limit = |earlier: &Refusal| is_limit && earlier.reason == reason;
         let earlier = (self.refusals.get(key)).filter(|earlier| earlier.message == message || is_same_limit(earlier));
         if earlier.is_none() {
             (self.host.log)(&format!("cannot write {key}, retrying: {message}"));

@@ -28,6 +28,8 @@ pub(crate) struct Catalog {
     pub(crate) unread_files: BTreeMap<String, String>,
     /// The unread files that show neither a service nor a check, and so may contain any check.
     pub(crate) opaque_files: BTreeSet<String>,
+    /// The separate checks whose `service_id` no service has, each with the reason.
+    pub(crate) unassigned_checks: BTreeMap<CheckName, String>,
     /// Services that may miss a check, each with the reason. They are critical unless they are already registered.
     pub(crate) suspects: BTreeMap<InstanceKey, String>,
 }

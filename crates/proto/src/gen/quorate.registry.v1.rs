@@ -336,7 +336,8 @@ pub struct CheckState {
     /// The result.
     #[prost(enumeration = "Health", tag = "2")]
     pub health: i32,
-    /// The output of the check at the last change of its health; at most 256 bytes.
+    /// The output of the check at the last change of its health; at most 256 bytes. From feature level 4 on, a critical
+    /// reported check without a TTL has the output of its last report.
     #[prost(string, tag = "3")]
     pub output: ::prost::alloc::string::String,
 }

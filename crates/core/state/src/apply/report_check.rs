@@ -1,6 +1,6 @@
 //! `ReportCheck`: records the result of a check that the client itself runs.
 
-use quorate_model::{CheckName, CheckOutput, Generation, InstanceKey, Verdict};
+use quorate_model::{CheckName, CheckOutput, FeatureLevel, Generation, InstanceKey, Verdict};
 
 use super::{MutationApplied, check_rules, require_instance, update_instance};
 use crate::{Effect, MutationOutcome, Rejection, State};
@@ -27,7 +27,14 @@ pub(super) fn apply(
         revision,
         effect,
     };
-    let after = state.last_reported(before).after_report(verdict, output.clone());
+    let mut after = state.last_reported(before).after_report(verdict, output.clone());
+    // A check may start critical, or fail for a new reason. Those with a TTL repeat their results too often for this.
+    if verdict == Verdict::Critical
+        && current.spec().checks().options(index).ttl.is_none()
+        && state.feature_level() >= FeatureLevel::FAILURE_OUTPUTS
+    {
+        after.output = output.clone();
+    }
     check_rules::check_capacity(state, current.spec().checks(), Some(&current))?;
     // A new timer for each report: the renewal of a timer then proves that the result is still the same.
     check_rules::update_deadlines(state, &current, index, true);

@@ -1,8 +1,9 @@
 //! Checks: their assignment to members, and the effects of results.
 
 use quorate_model::{
-    Check, CheckOutput, Endpoint, Endpoints, Generation, Health, HttpProbe, HttpProbeParts, Include, Instance,
-    InstancePatch, LogIndex, MemberId, Probe, ProbeHeaders, Revision, SpecParts, StatusRange, Tls, Vantage, Verdict,
+    Check, CheckOutput, Endpoint, Endpoints, FeatureLevel, Generation, Health, HttpProbe, HttpProbeParts, Include,
+    Instance, InstancePatch, LogIndex, MemberId, Probe, ProbeHeaders, Revision, SpecParts, StatusRange, Tls, Vantage,
+    Verdict,
 };
 use quorate_state::{CheckReport, Command, Effect, Event, Mutation, MutationOutcome, Outcome, Rejection};
 
@@ -299,6 +300,28 @@ fn client_reports_results_of_reported_checks_only() {
     assert_eq!(stale, Rejection::StaleGeneration { current: generation });
     let probed = rejected(&mut node, report_check("a", None, "alive", verdict));
     assert!(matches!(probed, Rejection::Invalid { .. }), "{probed:?}");
+}
+
+#[test]
+fn repeated_result_replaces_only_the_output_of_a_failure_from_level_4_on() {
+    for (level, verdict, expected) in [
+        (FeatureLevel::FAILURE_OUTPUTS, Verdict::Critical, "second"),
+        (FeatureLevel::FAILURE_OUTPUTS, Verdict::Passing, "first"),
+        (FeatureLevel::ATOMIC, Verdict::Critical, "first"),
+    ] {
+        let mut node = Node::at_level(level);
+        node.apply(&register("a", spec(checked(vec![reported_check()]))));
+        for output in ["first", "second"] {
+            node.apply(&Command::Mutate(Mutation::ReportCheck {
+                key: key("a"),
+                generation: None,
+                check: reported_check().name,
+                verdict,
+                output: CheckOutput::from_lossy(output),
+            }));
+        }
+        assert_eq!(instance(&node, "a").check_states()[0].output.as_str(), expected);
+    }
 }
 
 #[test]

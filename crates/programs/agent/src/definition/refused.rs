@@ -1,5 +1,7 @@
 //! Finds the services whose separate checks are in a refused file.
 
+use std::collections::BTreeMap;
+
 use super::{
     Format, holds_checks, resembles, root,
     tree::{Node, TypedNode as _, is_key},
@@ -11,6 +13,8 @@ pub(crate) struct Targets {
     /// The `service_id` of each separate check. `None` stands for all services.
     pub(crate) ids: Vec<Option<String>>,
     pub(crate) has_service: bool,
+    /// The number of checks within each service, by its id. Empty if the syntax is invalid.
+    pub(crate) own_checks: BTreeMap<String, usize>,
     /// Whether the text was read, and does not mention a check.
     pub(crate) is_unrelated: bool,
 }
@@ -34,8 +38,11 @@ pub(crate) fn targets(text: &str, format: Format) -> Option<Targets> {
         let id = entries.iter().find(|(key, _)| is_key(key, "service_id"));
         ids.push(id.and_then(|(_, node)| node.clone().into_text("service_id").ok()));
     }
+    let mut own_checks = BTreeMap::new();
     for (key, node) in entries {
-        if holds_checks(&key, &node) {
+        if resembles(&key, "service") {
+            own_checks.extend(node.into_items().into_iter().filter_map(count_checks));
+        } else if holds_checks(&key, &node) {
             let found = node.into_items().into_iter().map(target);
             ids.extend(found.filter(|it| it.is_some() || !is_bare));
         }
@@ -43,8 +50,20 @@ pub(crate) fn targets(text: &str, format: Format) -> Option<Targets> {
     Some(Targets {
         ids,
         has_service,
+        own_checks,
         is_unrelated: !mentions_check(text),
     })
+}
+
+/// The id of a service, and the number of its checks.
+fn count_checks(service: Node) -> Option<(String, usize)> {
+    let mut fields = service.into_fields("service").ok()?;
+    let id = fields.parse("id").ok()?.or(fields.parse("name").ok()?)?;
+    let checks = fields
+        .into_entries()
+        .into_iter()
+        .filter(|(key, _)| resembles(key, "check"));
+    Some((id, checks.map(|(_, node)| node.into_items().len()).sum()))
 }
 
 /// The targets in a file with invalid syntax, by its keys. Its nesting is unreliable, so a check without a
@@ -85,6 +104,7 @@ pub(crate) fn estimate_targets(text: &str, format: Format) -> Targets {
     Targets {
         ids,
         has_service,
+        own_checks: BTreeMap::new(),
         is_unrelated: !mentions_check(text),
     }
 }

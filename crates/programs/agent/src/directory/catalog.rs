@@ -36,6 +36,7 @@ impl Directory {
         }
         let (mut incomplete, mut node_checks) = (BTreeMap::<&InstanceKey, String>::new(), 0);
         let (mut seen, mut unassigned) = (HashSet::new(), BTreeMap::<&str, String>::new());
+        let mut unknown_ids = BTreeMap::<&str, String>::new();
         for (name, file) in &self.files {
             // The reason for each `service_id` with a check that cannot run.
             let mut missing = BTreeMap::<Option<&str>, String>::new();
@@ -75,7 +76,10 @@ impl Directory {
                     }
                 } else {
                     let text = format!("no service has the id {:?}", id.unwrap_or_default());
-                    missing.insert(id, refuse(&text));
+                    let reason = refuse(&text);
+                    (catalog.unassigned_checks).insert(check.check.name.clone(), reason.clone());
+                    unknown_ids.insert(id.unwrap_or_default(), reason.clone());
+                    missing.insert(id, reason);
                 }
             }
             for (id, reason) in missing {
@@ -90,6 +94,14 @@ impl Directory {
         for (key, reason) in incomplete {
             if let Some(service) = catalog.services.get_mut(key) {
                 Arc::make_mut(service).set_incomplete(&reason);
+            }
+        }
+        // The id of a service usually begins with its name, also after a change.
+        for key in accepted.keys() {
+            let name = key.service.as_str();
+            let mut following = unknown_ids.range(name..).take_while(|(id, _)| id.starts_with(name));
+            if let Some((_, reason)) = following.find(|(id, _)| !id[name.len()..].starts_with(char::is_alphabetic)) {
+                catalog.suspects.insert(key.clone(), reason.clone());
             }
         }
         self.origins = self.find_suspects(&accepted, unassigned, &mut catalog);
@@ -138,9 +150,12 @@ impl Directory {
                     .is_some_and(|it| it.targets.is_unrelated)
         };
         let with_check = unassigned.iter().find(|(name, _)| !is_stray(name));
+        let is_general = |name: &str| CHECK_WORDS.contains(&stem_of(name)) && catalog.opaque_files.contains(name);
+        let general = unassigned.iter().find(|(name, _)| is_general(name));
         for (key, (_, definition)) in accepted {
             let is_unchecked = catalog.services[key].checks.is_empty();
             let named = unassigned.iter().find(|(name, _)| mentions(name, &definition.id));
+            let named = named.or(general);
             if let Some((_, reason)) = unassigned.iter().find(|(name, _)| names_check_of(name, &definition.id))
                 && let Some(service) = catalog.services.get_mut(key)
             {
@@ -271,7 +286,7 @@ impl ReadError {
     }
 
     /// The targets with more checks than in the last valid version, whose checks still run.
-    fn added_targets(&self, valid: Option<&Definitions>) -> Vec<Option<&str>> {
+    fn added_targets<'a>(&'a self, valid: Option<&'a Definitions>) -> Vec<Option<&'a str>> {
         let mut counts = BTreeMap::<Option<&str>, usize>::new();
         for target in &self.targets.ids {
             *counts.entry(target.as_deref()).or_default() += 1;
@@ -286,6 +301,11 @@ impl ReadError {
             counts
                 .retain(|id, count| *count > valid.checks.iter().filter(|it| it.service_id.as_deref() == *id).count());
         }
-        counts.into_keys().collect()
+        let services = valid.into_iter().flat_map(|it| &it.services);
+        let extended = services.filter(|it| self.targets.own_checks.get(&it.id) > Some(&it.service.checks.len()));
+        counts
+            .into_keys()
+            .chain(extended.map(|it| Some(it.id.as_str())))
+            .collect()
     }
 }

@@ -251,6 +251,17 @@ fn last_valid_version_covers_only_its_own_checks() {
 }
 
 #[test]
+fn refused_check_within_a_service_makes_only_that_service_critical() {
+    let with = |a: &str, b: &str| format!(r#"services = [{{ name = "x", {a} }}, {{ name = "y", {b} }}]"#);
+    let (valid, script) = ("check { TCP }", r#"check { args = ["true"], interval = "1s" }"#);
+    assert_eq!(
+        incomplete_after("c.hcl", &[&with(valid, ""), &with(valid, script)]),
+        "y"
+    );
+    assert_eq!(incomplete_after("c.hcl", &[&with(valid, ""), &with(script, "")]), "");
+}
+
+#[test]
 fn copy_of_a_file_does_not_get_its_id_at_the_first_start() {
     let mut fixture = Fixture::new(false);
     fixture.write("web.hcl", &service("web", 1));
@@ -296,9 +307,11 @@ fn unrecognized_file_affects_new_services_without_checks_or_in_its_name() {
         r#"services = [{ name = "a" }, { name = "c", check { ttl = "9s" } }]"#,
     );
     for (text, expected) in [
-        ("", "a"),
-        ("{”check”: {}}", "a"),
+        ("", "ac"),
+        ("{”check”: {}}", "ac"),
         (r#"check { service_id = "{{ id }}", ttl = "9s" }"#, "a"),
+        (r#"check { service_id = "c-1", ttl = "9s" }"#, "ac"),
+        (r#"check { service_id = "cache", ttl = "9s" }"#, "a"),
         ("service {", ""),
     ] {
         fixture.write("check.hcl", text);

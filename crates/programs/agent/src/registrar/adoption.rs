@@ -31,8 +31,8 @@ impl Registrar {
         loop {
             let next = ids.last_key_value().map_or(0, |(number, _)| number + 1);
             let (number, state) = match Box::pin(self.visible_lease_from(next)).await {
-                // A read-only cluster grants only the existing leases, whose instances still need results.
-                Err(error) if error.reason() == Some(Reason::ReadOnly) && !ids.is_empty() => break,
+                // A full cluster grants only the existing leases, whose instances still need results.
+                Err(error) if is_full(&error) && !ids.is_empty() => break,
                 found => found?,
             };
             let id = state.lease.id;
@@ -214,6 +214,10 @@ impl Registrar {
     pub(super) async fn lease_state(&self, id: LeaseId) -> Result<LeaseState, Error> {
         Ok(self.client.get_lease(id).await?.value)
     }
+}
+
+fn is_full(error: &Error) -> bool {
+    matches!(error.reason(), Some(Reason::ReadOnly | Reason::LimitExceeded))
 }
 
 /// A lease is hidden from a token that has lost the rule for one of its instances.

@@ -59,6 +59,12 @@ fn agent_incarnation(owner: Option<&Owner>, ttl: LeaseTtl, machine: &str, number
     Incarnation::try_from(hash.max(1)).expect("it is not zero")
 }
 
+/// Whether a grant has failed because of the lease that has the incarnation.
+fn is_unusable(error: &Error) -> bool {
+    matches!(error, Error::InvalidArgument { .. })
+        || matches!(error.reason(), Some(Reason::PermissionDenied | Reason::InvalidArgument))
+}
+
 // === impl Leases ===
 
 impl Leases {
@@ -134,6 +140,11 @@ impl Leases {
             .client
             .grant_lease_with_secret(self.options.clone(), self.incarnation(number), secret)
             .await?;
+        // Readers see the incarnation, and may have created a lease with it.
+        if granted.value.ttl != self.ttl() {
+            let message = format!("the lease {} has another TTL", granted.value.lease);
+            return Err(Error::InvalidArgument { message });
+        }
         Ok(granted.value.lease)
     }
 
@@ -143,9 +154,7 @@ impl Leases {
         let mut number = first;
         loop {
             match self.grant(number, self.shared_secret().as_ref()).await {
-                Err(error)
-                    if matches!(error.reason(), Some(Reason::PermissionDenied | Reason::InvalidArgument))
-                        && number < first + SKIPPED_MAX => {}
+                Err(error) if is_unusable(&error) && number < first + SKIPPED_MAX => {}
                 granted => return granted.map(|id| (number, id)),
             }
             if number == first {
@@ -165,11 +174,13 @@ impl Leases {
         for (number, id) in ids {
             match self.grant(number, secret.as_ref()).await {
                 Ok(granted) if granted == id => {}
-                Ok(_) | Err(Error::AccessDenied { .. }) => {
+                Err(error) if !is_unusable(&error) && !matches!(error, Error::AccessDenied { .. }) => {
+                    return Err(error);
+                }
+                Ok(_) | Err(_) => {
                     self.set_lost(true);
                     are_usable = false;
                 }
-                Err(error) => return Err(error),
             }
         }
         Ok(are_usable)

@@ -5,12 +5,12 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use quorate_client::{Error, Lifetime, Reason, RegisterOptions, Write};
 use quorate_model::{
-    CheckName, CheckOutput, Checks, Health, Holder, InstanceKey, InstanceSpec, InvalidValue, LeaseId, ResolvedInstance,
-    Takeover, Verdict, limits,
+    Availability, CheckName, CheckOutput, Checks, Health, Holder, InstanceKey, InstanceSpec, InvalidValue, LeaseId,
+    ResolvedInstance, Takeover, Verdict, limits,
 };
 use tokio::time::Instant;
 
-use super::{Origin, Registrar, is_refusal, unread::is_added};
+use super::{Origin, Record, Registrar, is_refusal, unread::is_added};
 use crate::service::{CheckKind, Service};
 
 /// The time for which a former endpoint stays while the checks of its successor run. Most checks need far less, and their
@@ -96,13 +96,8 @@ impl Registrar {
                 withdrawn.push((instance, lease, reason));
             }
         }
-        let mut failure = Box::pin(self.withdraw(withdrawn)).await;
-        for (key, written) in self.write(reports).await {
-            if let Err(error) = written {
-                failure = self.note_error(&key, error).and(failure);
-            }
-        }
-        failure
+        let failure = Box::pin(self.withdraw(withdrawn)).await;
+        self.write_reports(reports).await.and(failure)
     }
 
     /// Reports the worst result of the unregistered checks under the names that are no longer defined. Returns false if
@@ -158,14 +153,14 @@ impl Registrar {
             || (wanted.checks.iter()).any(|check| matches!(check.kind, CheckKind::Ttl(..)) && !has_ttl(&check.name))
     }
 
-    /// Adds a critical check with the reason, which no quota refuses. Deregisters an instance if even that is impossible.
+    /// Adds a critical check with the reason, which no quota refuses.
     async fn withdraw(&mut self, instances: Vec<(ResolvedInstance, LeaseId, String)>) -> Result<(), Error> {
         let (mut writes, mut sent, mut refused) = (Vec::new(), Vec::new(), Vec::new());
         for (instance, lease, reason) in instances {
             let (key, mut service) = (instance.key().clone(), Service::without_checks(&instance));
             service.set_incomplete(&reason);
             let Ok(spec) = self.critical_spec(&instance, &service) else {
-                refused.push((key, instance.generation(), reason));
+                refused.push((instance, reason));
                 continue;
             };
             let takeover = if self.is_own(&instance) {
@@ -179,10 +174,10 @@ impl Registrar {
                 lifetime: Lifetime::Lease(lease),
             };
             writes.push((key.clone(), Write::register(key.service, key.id, options)));
-            sent.push((service, instance.generation(), reason));
+            sent.push((service, instance, reason));
         }
         let mut failure = Ok(());
-        for ((key, written), (service, generation, reason)) in self.write(writes).await.into_iter().zip(sent) {
+        for ((key, written), (service, instance, reason)) in self.write(writes).await.into_iter().zip(sent) {
             match (written, self.records.get_mut(&key)) {
                 (Ok(written), Some(record)) => {
                     record.registered = written.generation.map(|it| (Arc::new(service), it));
@@ -190,15 +185,48 @@ impl Registrar {
                     record.reported.clear();
                 }
                 (Ok(_), None) => {}
-                (Err(error), _) if is_refusal(&error) => refused.push((key, generation, reason)),
+                (Err(error), _) if is_refusal(&error) => refused.push((instance, reason)),
                 (Err(error), _) => failure = Err(error),
             }
         }
-        let removals = refused
-            .into_iter()
-            .map(|(key, generation, reason)| (key, generation, format!(": {reason}")))
-            .collect();
-        self.remove(removals).await.and(failure)
+        Box::pin(self.fail_or_remove(refused)).await.and(failure)
+    }
+
+    /// Makes the registered checks critical, which even a read-only cluster accepts. Deregisters an instance without
+    /// such checks, unless that would end its drain.
+    async fn fail_or_remove(&mut self, instances: Vec<(ResolvedInstance, String)>) -> Result<(), Error> {
+        let (mut reports, mut removals) = (Vec::new(), Vec::new());
+        for (instance, reason) in instances {
+            let (key, generation, checks) = (instance.key(), instance.generation(), reported_checks(&instance));
+            if checks.is_empty() && instance.availability() == Availability::Enabled {
+                removals.push((key.clone(), generation, format!(": {reason}")));
+                continue;
+            }
+            if let Some(record) = self.records.get_mut(key) {
+                *record = Record {
+                    origin: Origin::Inspected,
+                    is_outdated: true,
+                    ..Record::on(record.lease)
+                };
+            }
+            for (name, _) in checks.into_iter().filter(|(_, health)| *health != Health::Critical) {
+                let result = (Verdict::Critical, CheckOutput::from_lossy(&reason));
+                let write = Write::report_check(key.service.clone(), key.id.clone(), Some(generation), name, result);
+                reports.push((key.clone(), write));
+            }
+        }
+        let reported = self.write_reports(reports).await;
+        self.remove(removals).await.and(reported)
+    }
+
+    async fn write_reports(&mut self, reports: Vec<(InstanceKey, Write)>) -> Result<(), Error> {
+        let mut failure = Ok(());
+        for (key, written) in self.write(reports).await {
+            if let Err(error) = written {
+                failure = self.note_error(&key, error).and(failure);
+            }
+        }
+        failure
     }
 
     /// Keeps the registered checks, so that a return to the earlier definition adds nothing to a quota.

@@ -9,7 +9,7 @@ use quorate_model::{InstanceKey, ResolvedInstance};
 use super::Registrar;
 
 /// The instances that are read at once: far below the streams of a connection.
-const READS_MAX: usize = 64;
+pub(crate) const READS_MAX: usize = 64;
 
 pub(super) type Instances = BTreeMap<InstanceKey, ResolvedInstance>;
 

@@ -45,6 +45,9 @@ impl Registrar {
             };
             if deregisters {
                 records.remove(&key);
+                (self.host.log)(&format!(
+                    "deregistering {key}, whose definition is changed, invalid or deleted"
+                ));
                 writes.push((key.clone(), Write::deregister(name.clone(), id.clone(), generation)));
             }
         }

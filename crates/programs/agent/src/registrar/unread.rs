@@ -3,7 +3,9 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use quorate_client::Error;
-use quorate_model::{Availability, Check, CheckName, CheckState, InstanceKey, ResolvedInstance, traffic::Impairment};
+use quorate_model::{
+    Availability, Check, CheckName, CheckOutput, CheckState, InstanceKey, ResolvedInstance, traffic::Impairment,
+};
 
 use super::{Origin, Registrar};
 use crate::service::{Catalog, MISSING_CHECK, Service, file_of, misses_check};
@@ -15,6 +17,8 @@ pub(super) enum Unread {
     Service(String, Arc<Service>),
     /// Some checks, with the names of the files that may contain them.
     Checks(BTreeSet<String>, Vec<CheckName>),
+    /// The check with this name, whose `service_id` no longer matches.
+    Unassigned(CheckName),
     /// Possibly the whole service, in a renamed file. A deregistration would end its drain.
     Drained(Arc<Service>),
     /// Possibly a check of a service that has had no traffic yet.
@@ -44,8 +48,11 @@ impl Registrar {
         if keys.is_empty() {
             return Ok(());
         }
+        let may_miss_checks = has_unread || !self.defined.unassigned_checks.is_empty();
         let doubtful: Vec<_> = (keys.iter())
-            .filter(|key| (has_unread || self.defined.suspects.contains_key(*key)) && !self.unread.contains_key(*key))
+            .filter(|key| {
+                (may_miss_checks || self.defined.suspects.contains_key(*key)) && !self.unread.contains_key(*key)
+            })
             .cloned()
             .collect();
         let instances = self.instances(&doubtful).await?;
@@ -98,6 +105,13 @@ impl Unread {
         let (mut files, mut missing) = (BTreeSet::new(), Vec::new());
         for (check, state) in instance.instance.checks() {
             if !service.has_check(&check.name) && !is_added(check, state) {
+                // Equal names get a number.
+                let is_lost = |(name, reason): &(&CheckName, &String)| {
+                    check.name.as_str().starts_with(name.as_str()) || state.output == CheckOutput::from_lossy(reason)
+                };
+                if let Some((name, _)) = catalog.unassigned_checks.iter().find(is_lost) {
+                    return Some(Self::Unassigned(name.clone()));
+                }
                 // A stand-in has the name of its file in the output. The check may have been corrected since.
                 let may_contain = |file: &&String| {
                     check.name.as_str() != MISSING_CHECK
@@ -119,6 +133,7 @@ impl Unread {
                 service,
                 catalog.unread_files.values().next().filter(|_| defined.is_none())?,
             ),
+            Self::Unassigned(name) => (defined?, catalog.unassigned_checks.get(name)?),
             Self::Suspect => (defined?, catalog.suspects.get(key)?),
             Self::Checks(files, names) => (
                 defined.filter(|it| !names.iter().all(|name| it.has_check(name)))?,

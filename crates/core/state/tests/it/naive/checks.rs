@@ -127,7 +127,7 @@ impl Naive {
         (verdict, output): (Verdict, &CheckOutput),
     ) -> instances::MutationApplied {
         let check = self.get(key).map(|instance| instance.spec.checks().get(name).cloned());
-        let mut rejected = None;
+        let (mut rejected, level) = (None, self.level);
         let applied = self.change(now, key, generation, |instance| {
             let Some(check) = check.flatten() else {
                 rejected = Some(Rejection::CheckNotFound);
@@ -140,9 +140,12 @@ impl Naive {
                 return None;
             }
             let index = instance.spec.checks().iter().position(|other| other.name == *name);
-            let state = &mut instance.checks[index.expect("it was found")];
+            let index = index.expect("it was found");
+            let has_ttl = instance.spec.checks().options(index).ttl.is_some();
+            let state = &mut instance.checks[index];
             let health = Health::from(verdict);
-            (state.health != health).then(|| {
+            let has_new_reason = level >= 4 && health == Health::Critical && !has_ttl && state.output != *output;
+            (state.health != health || has_new_reason).then(|| {
                 *state = CheckState {
                     health,
                     votes: vec![],
