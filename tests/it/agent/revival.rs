@@ -176,6 +176,14 @@ async fn service_that_loses_its_check_to_a_wrong_id_is_critical_with_the_reason(
     };
     write(&host.directory, "more.hcl", &separate("web"));
     wait_for_checks(2, "").await;
+    // A check of a deleted service has the name of a check that is removed on purpose.
+    let leftover = QUICK.replace("check {", r#"check { service_id = "billing","#);
+    write(&host.directory, "old.hcl", &leftover.replace("true", "false"));
+    host.define("web", 1, "");
+    wait_for_checks(1, "").await;
+    wait_for_states(&host.cluster, &["web passing enabled"]).await;
+    host.define("web", 1, QUICK);
+    wait_for_checks(2, "").await;
     write(&host.directory, "more.hcl", &separate("wbe"));
     wait_for_checks(2, r#"more.hcl:1: no service has the id "wbe""#).await;
     running.kill();
@@ -185,4 +193,16 @@ async fn service_that_loses_its_check_to_a_wrong_id_is_critical_with_the_reason(
     wait_for_states(&host.cluster, &["web critical enabled"]).await;
     write(&host.directory, "more.hcl", &separate("web"));
     wait_for_states(&host.cluster, &["web passing enabled"]).await;
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn new_port_does_not_inherit_the_result_of_an_undecided_check() {
+    let undecided = HANGING.replace("hanging", "slow");
+    let (host, running) = Host::start(&format!("{QUICK}\n{SLOW}")).await;
+    let failing = QUICK.replace(r#""true""#, r#""sh", "-c", "exit 2""#);
+    host.define("web", 2, &format!("{failing}\n{undecided}"));
+    wait_for_log(&running, "have no results yet").await;
+    let found = instances(&host.cluster).await.unwrap();
+    assert_eq!(found[0].spec().endpoints().as_slice()[0].to_string(), "192.0.2.1:1");
 }

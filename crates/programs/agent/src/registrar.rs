@@ -159,6 +159,11 @@ fn is_refusal(error: &Error) -> bool {
     is_permanent && !matches!(error.reason(), Some(Reason::LeaseNotFound | Reason::LeaseLapsed))
 }
 
+/// Whether the cluster refuses only growth, and still accepts results.
+fn is_limit(reason: Option<Reason>) -> bool {
+    matches!(reason, Some(Reason::LimitExceeded | Reason::ReadOnly))
+}
+
 /// The interval between repeated grants. Each is a log entry at a member of 0.3.0, so they are rarer than renewals.
 fn confirm_interval(ttl: Duration) -> Duration {
     ttl * 4
@@ -329,11 +334,7 @@ impl Registrar {
     fn follow(&mut self, catalogs: &Catalogs) {
         let catalog = Arc::clone(&catalogs.borrow());
         if !Arc::ptr_eq(&catalog, &self.defined) {
-            // The file of a lost check may still be there, with a wrong `service_id`.
-            let checks = |catalog: &Catalog, key: &InstanceKey| catalog.services.get(key).map(|it| it.checks.len());
-            if !catalog.unassigned_checks.is_empty() {
-                (self.inspected).retain(|key| checks(&catalog, key) >= checks(&self.defined, key));
-            }
+            self.note_unassigned(&catalog);
             self.defined = catalog;
             self.update_catalog();
             self.homes.retain(|key, _| self.catalog.services.contains_key(key));
@@ -383,7 +384,9 @@ impl Registrar {
     /// Reports the results that have changed.
     async fn report(&mut self, delayed: &BTreeSet<InstanceKey>) -> Result<(), Error> {
         let (mut writes, mut results) = (Vec::new(), Vec::new());
-        for (key, record) in self.records.iter().filter(|(key, _)| !delayed.contains(*key)) {
+        let is_due =
+            |key: &InstanceKey| !delayed.contains(key) || self.refusals.get(key).is_some_and(|it| is_limit(it.reason));
+        for (key, record) in self.records.iter().filter(|(key, _)| is_due(key)) {
             let (service, generation) = match (&record.registered, self.catalog.services.get(key)) {
                 (Some((service, generation)), _) => (service, Some(*generation)),
                 (None, Some(service)) if record.origin != Origin::Sent && !record.is_outdated => (service, None),
@@ -513,8 +516,7 @@ impl Registrar {
 
     fn refuse(&mut self, key: &InstanceKey, reason: Option<Reason>, message: String) {
         // These refusals contain a usage, which changes between attempts.
-        let is_limit = matches!(reason, Some(Reason::LimitExceeded | Reason::ReadOnly));
-        let is_same_limit = |earlier: &Refusal| is_limit && earlier.reason == reason;
+        let is_same_limit = |earlier: &Refusal| is_limit(reason) && earlier.reason == reason;
         let earlier = (self.refusals.get(key)).filter(|earlier| earlier.message == message || is_same_limit(earlier));
         if earlier.is_none() {
             (self.host.log)(&format!("cannot write {key}, retrying: {message}"));

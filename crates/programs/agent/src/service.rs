@@ -1,7 +1,7 @@
 //! The services that are to be registered, and their checks.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
     time::Duration,
 };
@@ -28,10 +28,16 @@ pub(crate) struct Catalog {
     pub(crate) unread_files: BTreeMap<String, String>,
     /// The unread files that show neither a service nor a check, and so may contain any check.
     pub(crate) opaque_files: BTreeSet<String>,
-    /// The separate checks whose `service_id` no service has, each with the reason.
-    pub(crate) unassigned_checks: BTreeMap<CheckName, String>,
+    pub(crate) unassigned_checks: HashMap<Arc<HostCheck>, UnassignedCheck>,
     /// Services that may miss a check, each with the reason. They are critical unless they are already registered.
     pub(crate) suspects: BTreeMap<InstanceKey, String>,
+}
+
+/// A separate check whose `service_id` no service has.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct UnassignedCheck {
+    pub(crate) service_id: String,
+    pub(crate) reason: String,
 }
 
 /// An instance to register.
@@ -82,6 +88,12 @@ pub(crate) fn misses_check(instance: &ResolvedInstance) -> bool {
         .instance
         .checks()
         .any(|(check, _)| check.name.as_str() == MISSING_CHECK)
+}
+
+/// Whether a text is this name, or has only a number after it.
+pub(crate) fn is_numbered(text: &str, name: &str) -> bool {
+    text.strip_prefix(name)
+        .is_some_and(|rest| !rest.contains(char::is_alphabetic))
 }
 
 /// Replaces the characters that names cannot contain, and shortens the text.

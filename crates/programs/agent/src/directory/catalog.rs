@@ -10,7 +10,7 @@ use quorate_model::{InstanceKey, limits};
 use super::{Cause, Directory, Message, ReadError, Severity};
 use crate::{
     definition::{Definitions, Problem, ServiceDefinition, refused::mentions_check},
-    service::{Catalog, HostCheck, Service},
+    service::{Catalog, HostCheck, Service, UnassignedCheck, is_numbered},
 };
 
 /// The most services of an agent: 16 leases. It bounds the memory and the work of a pass.
@@ -36,7 +36,6 @@ impl Directory {
         }
         let (mut incomplete, mut node_checks) = (BTreeMap::<&InstanceKey, String>::new(), 0);
         let (mut seen, mut unassigned) = (HashSet::new(), BTreeMap::<&str, String>::new());
-        let mut unknown_ids = BTreeMap::<&str, String>::new();
         for (name, file) in &self.files {
             // The reason for each `service_id` with a check that cannot run.
             let mut missing = BTreeMap::<Option<&str>, String>::new();
@@ -76,10 +75,10 @@ impl Directory {
                     }
                 } else {
                     let text = format!("no service has the id {:?}", id.unwrap_or_default());
-                    let reason = refuse(&text);
-                    (catalog.unassigned_checks).insert(check.check.name.clone(), reason.clone());
-                    unknown_ids.insert(id.unwrap_or_default(), reason.clone());
-                    missing.insert(id, reason);
+                    let (service_id, reason) = (id.unwrap_or_default().to_owned(), refuse(&text));
+                    missing.insert(id, reason.clone());
+                    let found = UnassignedCheck { service_id, reason };
+                    catalog.unassigned_checks.insert(Arc::clone(&check.check), found);
                 }
             }
             for (id, reason) in missing {
@@ -94,14 +93,6 @@ impl Directory {
         for (key, reason) in incomplete {
             if let Some(service) = catalog.services.get_mut(key) {
                 Arc::make_mut(service).set_incomplete(&reason);
-            }
-        }
-        // The id of a service usually begins with its name, also after a change.
-        for key in accepted.keys() {
-            let name = key.service.as_str();
-            let mut following = unknown_ids.range(name..).take_while(|(id, _)| id.starts_with(name));
-            if let Some((_, reason)) = following.find(|(id, _)| !id[name.len()..].starts_with(char::is_alphabetic)) {
-                catalog.suspects.insert(key.clone(), reason.clone());
             }
         }
         self.origins = self.find_suspects(&accepted, unassigned, &mut catalog);
@@ -123,6 +114,8 @@ impl Directory {
         // Such a service explains an unknown `service_id`.
         if unread.iter().any(|(_, error)| error.targets.has_service) {
             unassigned.clear();
+        } else {
+            suspect_renumbered(accepted, catalog);
         }
         let mut origins: BTreeMap<_, _> = accepted
             .iter()
@@ -201,6 +194,19 @@ impl Directory {
             messages.insert(self.message(name, Severity::Error, &Problem::at(definition.line, text)));
         }
         accepted
+    }
+}
+
+/// Finds the services that may have had an unknown `service_id`, such as `web` for `web-2`.
+fn suspect_renumbered(accepted: &Accepted<'_>, catalog: &mut Catalog) {
+    let checks = catalog.unassigned_checks.values();
+    let ids: BTreeSet<_> = checks.map(|it| (it.service_id.as_str(), it.reason.as_str())).collect();
+    for key in accepted.keys() {
+        let name = key.service.as_str();
+        let mut following = ids.range((name, "")..).take_while(|(id, _)| id.starts_with(name));
+        if let Some(&(_, reason)) = following.find(|(id, _)| is_numbered(id, name)) {
+            catalog.suspects.insert(key.clone(), reason.to_owned());
+        }
     }
 }
 

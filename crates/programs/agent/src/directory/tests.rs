@@ -311,7 +311,7 @@ fn unrecognized_file_affects_new_services_without_checks_or_in_its_name() {
         ("{”check”: {}}", "ac"),
         (r#"check { service_id = "{{ id }}", ttl = "9s" }"#, "a"),
         (r#"check { service_id = "c-1", ttl = "9s" }"#, "ac"),
-        (r#"check { service_id = "cache", ttl = "9s" }"#, "a"),
+        (r#"check { service_id = "c-exporter", ttl = "9s" }"#, "a"),
         ("service {", ""),
     ] {
         fixture.write("check.hcl", text);

@@ -9,7 +9,8 @@ use quorate_client::{Error, LeaseState, Lifetime, Reason, RegisterOptions, Write
 use quorate_model::{InstanceKey, InstanceSpec, LeaseId, Liveness, ResolvedInstance, SpecParts, Takeover};
 
 use super::{
-    Catalogs, Record, Registrar, Role, earlier_owners::has_missed_renewal, leases::SKIPPED_MAX, requests::Instances,
+    Catalogs, Record, Registrar, Role, earlier_owners::has_missed_renewal, is_limit, leases::SKIPPED_MAX,
+    requests::Instances,
 };
 use crate::service::Service;
 
@@ -32,7 +33,7 @@ impl Registrar {
             let next = ids.last_key_value().map_or(0, |(number, _)| number + 1);
             let (number, state) = match Box::pin(self.visible_lease_from(next)).await {
                 // A full cluster grants only the existing leases, whose instances still need results.
-                Err(error) if is_full(&error) && !ids.is_empty() => break,
+                Err(error) if is_limit(error.reason()) && !ids.is_empty() => break,
                 found => found?,
             };
             let id = state.lease.id;
@@ -214,10 +215,6 @@ impl Registrar {
     pub(super) async fn lease_state(&self, id: LeaseId) -> Result<LeaseState, Error> {
         Ok(self.client.get_lease(id).await?.value)
     }
-}
-
-fn is_full(error: &Error) -> bool {
-    matches!(error.reason(), Some(Reason::ReadOnly | Reason::LimitExceeded))
 }
 
 /// A lease is hidden from a token that has lost the rule for one of its instances.

@@ -54,7 +54,7 @@ impl Registrar {
         for (key, instance) in self.instances(&waiting).await? {
             if let Some((record, service)) = self.records.get(&key).zip(self.catalog.services.get(&key))
                 && self.is_own(&instance)
-                && self.is_outdated(&instance, service)
+                && self.has_other_endpoints(&instance, service)
             {
                 let reason = "the checks of the changed definition have no results yet".to_owned();
                 outdated.push((instance, record.lease, reason));
@@ -140,17 +140,21 @@ impl Registrar {
 
     /// Whether the local checks cannot decide the health of the registered instance.
     pub(super) fn is_outdated(&self, instance: &ResolvedInstance, wanted: &Service) -> bool {
-        let mut endpoints = wanted.parts.endpoints.as_slice().to_vec();
-        if wanted.uses_host_address {
-            endpoints[0].address = self.address.clone();
-        }
         let checks = instance.spec().checks();
         let has_ttl = |name: &CheckName| {
             let index = checks.iter().position(|it| it.name == *name);
             index.is_some_and(|index| checks.options(index).ttl.is_some())
         };
-        instance.spec().endpoints().as_slice() != endpoints.as_slice()
+        self.has_other_endpoints(instance, wanted)
             || (wanted.checks.iter()).any(|check| matches!(check.kind, CheckKind::Ttl(..)) && !has_ttl(&check.name))
+    }
+
+    fn has_other_endpoints(&self, instance: &ResolvedInstance, wanted: &Service) -> bool {
+        let mut endpoints = wanted.parts.endpoints.as_slice().to_vec();
+        if wanted.uses_host_address {
+            endpoints[0].address = self.address.clone();
+        }
+        instance.spec().endpoints().as_slice() != endpoints.as_slice()
     }
 
     /// Adds a critical check with the reason, which no quota refuses.

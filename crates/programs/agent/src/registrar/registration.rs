@@ -93,10 +93,17 @@ impl Registrar {
         !service.is_incomplete() && service.active_checks().any(|it| self.monitors.result(it).is_none())
     }
 
-    /// Whether a check has failed while the instance still has its former definition, which may lack that check.
+    /// Whether a check has failed while the instance is in traffic with its former definition, which may lack that
+    /// check. An instance with a former endpoint is withdrawn instead: the new endpoint would inherit its results.
     fn hides_failure(&self, key: &InstanceKey, service: &Service) -> bool {
+        let is_in_traffic = |record: &Record| {
+            let is_withdrawn = record.registered.as_ref().is_some_and(|(it, _)| it.is_incomplete());
+            record.is_held() && !record.is_outdated && !is_withdrawn
+        };
         let mut results = service.active_checks().filter_map(|it| self.monitors.result(it));
-        self.records.get(key).is_some_and(Record::is_held) && results.any(|(verdict, _)| verdict == Verdict::Critical)
+        self.results_due_at.is_none()
+            && self.records.get(key).is_some_and(is_in_traffic)
+            && results.any(|(verdict, _)| verdict == Verdict::Critical)
     }
 
     fn note_registered(&mut self, key: &InstanceKey, service: &Arc<Service>, written: Written, is_resumed: bool) {

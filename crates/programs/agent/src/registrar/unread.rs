@@ -1,6 +1,9 @@
 //! Makes new instances and those of an earlier process critical while files that may define them are invalid.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+};
 
 use quorate_client::Error;
 use quorate_model::{
@@ -8,7 +11,7 @@ use quorate_model::{
 };
 
 use super::{Origin, Registrar};
-use crate::service::{Catalog, MISSING_CHECK, Service, file_of, misses_check};
+use crate::service::{Catalog, HostCheck, MISSING_CHECK, Service, UnassignedCheck, file_of, is_numbered, misses_check};
 
 /// The part of an instance that no valid file defines.
 #[derive(Debug)]
@@ -17,8 +20,8 @@ pub(super) enum Unread {
     Service(String, Arc<Service>),
     /// Some checks, with the names of the files that may contain them.
     Checks(BTreeSet<String>, Vec<CheckName>),
-    /// The check with this name, whose `service_id` no longer matches.
-    Unassigned(CheckName),
+    /// A check whose `service_id` no longer matches.
+    Unassigned(Arc<HostCheck>),
     /// Possibly the whole service, in a renamed file. A deregistration would end its drain.
     Drained(Arc<Service>),
     /// Possibly a check of a service that has had no traffic yet.
@@ -74,6 +77,22 @@ impl Registrar {
         Ok(())
     }
 
+    /// Finds the services whose checks have got an unknown `service_id` in the next catalog.
+    pub(super) fn note_unassigned(&mut self, next: &Catalog) {
+        // A service gives a number to a check whose name is taken.
+        let unassigned: HashMap<_, _> = (next.unassigned_checks.keys())
+            .filter(|it| !self.defined.unassigned_checks.contains_key(*it))
+            .map(|it| ((&it.label, &it.kind), it))
+            .collect();
+        for (key, service) in &next.services {
+            let earlier = self.defined.services.get(key).into_iter().flat_map(|it| &it.checks);
+            let mut lost = earlier.filter(|it| !service.checks.contains(it));
+            if let Some(check) = lost.find_map(|it| unassigned.get(&(&it.label, &it.kind))) {
+                self.unread.insert(key.clone(), Unread::Unassigned(Arc::clone(check)));
+            }
+        }
+    }
+
     /// Combines the definitions with the unread parts, and forgets those whose files are valid or deleted.
     pub(super) fn update_catalog(&mut self) {
         let mut catalog = Arc::clone(&self.defined);
@@ -105,12 +124,16 @@ impl Unread {
         let (mut files, mut missing) = (BTreeSet::new(), Vec::new());
         for (check, state) in instance.instance.checks() {
             if !service.has_check(&check.name) && !is_added(check, state) {
-                // Equal names get a number.
-                let is_lost = |(name, reason): &(&CheckName, &String)| {
-                    check.name.as_str().starts_with(name.as_str()) || state.output == CheckOutput::from_lossy(reason)
+                let name = instance.key().service.as_str();
+                let is_lost = |(lost, it): &(&Arc<HostCheck>, &UnassignedCheck)| {
+                    let is_similar =
+                        || is_numbered(&it.service_id, name) || strsim::osa_distance(&it.service_id, name) <= 1;
+                    // Other services have checks with the same name.
+                    (is_numbered(check.name.as_str(), lost.name.as_str()) && is_similar())
+                        || state.output == CheckOutput::from_lossy(&it.reason)
                 };
-                if let Some((name, _)) = catalog.unassigned_checks.iter().find(is_lost) {
-                    return Some(Self::Unassigned(name.clone()));
+                if let Some((lost, _)) = catalog.unassigned_checks.iter().find(is_lost) {
+                    return Some(Self::Unassigned(Arc::clone(lost)));
                 }
                 // A stand-in has the name of its file in the output. The check may have been corrected since.
                 let may_contain = |file: &&String| {
@@ -133,7 +156,7 @@ impl Unread {
                 service,
                 catalog.unread_files.values().next().filter(|_| defined.is_none())?,
             ),
-            Self::Unassigned(name) => (defined?, catalog.unassigned_checks.get(name)?),
+            Self::Unassigned(check) => (defined?, &catalog.unassigned_checks.get(check)?.reason),
             Self::Suspect => (defined?, catalog.suspects.get(key)?),
             Self::Checks(files, names) => (
                 defined.filter(|it| !names.iter().all(|name| it.has_check(name)))?,
