@@ -311,7 +311,7 @@ fn require_own(instance: Option<&Instance>) -> Result<&Instance, Refusal> {
 
 fn report(key: &InstanceKey, status: Status) -> Mutation {
     let (verdict, output) = if status.is_critical() {
-        // The output changes only together with the health, so it cannot name the status.
+        // Below feature level 4, the output changes only together with the health, so it cannot name the status.
         (
             Verdict::Critical,
             "the client has registered as STARTING, DOWN or UNKNOWN",
