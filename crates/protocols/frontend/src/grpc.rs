@@ -20,6 +20,7 @@ mod quotas;
 mod reflection;
 mod registry;
 mod response;
+mod streaming;
 mod watches;
 mod xds;
 
@@ -51,7 +52,7 @@ use operator::OperatorService;
 use queries::QueriesService;
 use quotas::QuotasService;
 use registry::{RegistryService, ResolveService};
-use watches::{WATCH_PATH, WatchService};
+use watches::WATCH_PATH;
 use xds::XdsService;
 
 pub(crate) use admission::MAX_RESPONSE_BYTES;
@@ -60,6 +61,7 @@ pub(crate) use methods::method;
 pub use methods::{Method, methods};
 pub(crate) use plain_text::is_grpc;
 pub use plain_text::require_tls;
+pub(crate) use streaming::{PREFIX_LEN, put_prefix};
 
 /// The services of the client listener. The health service reports whether the member is `serving`: ready, and
 /// accepting requests. When `stopping` is cancelled, streams end that clients would keep open.
@@ -67,10 +69,6 @@ pub fn services(registry: &Registry, serving: watch::Receiver<bool>, stopping: &
     let limits = Limits::default();
     let len_max = limits.request_len_max;
     let leases = LeasesService::new(registry, limits, stopping.clone());
-    let keys = KeysService {
-        limits,
-        stopping: stopping.clone(),
-    };
     let locks = LocksService {
         stopping: stopping.clone(),
     };
@@ -80,7 +78,7 @@ pub fn services(registry: &Registry, serving: watch::Receiver<bool>, stopping: &
     let generated = Routes::default()
         .add_service(RegistryServer::new(RegistryService::new(limits)).max_decoding_message_size(len_max))
         .add_service(LeasesServer::new(leases).max_decoding_message_size(limits.lease_request_len_max))
-        .add_service(KeysServer::new(keys).max_decoding_message_size(len_max))
+        .add_service(KeysServer::new(KeysService).max_decoding_message_size(len_max))
         .add_service(LocksServer::new(locks).max_decoding_message_size(len_max))
         .add_service(ClusterServer::new(ClusterService).max_decoding_message_size(len_max))
         .add_service(OperatorServer::new(OperatorService).max_decoding_message_size(len_max))
@@ -91,10 +89,14 @@ pub fn services(registry: &Registry, serving: watch::Receiver<bool>, stopping: &
         .add_service(QuotasServer::new(QuotasService).max_decoding_message_size(len_max))
         .add_service(XdsServer::new(XdsService).max_decoding_message_size(len_max))
         .add_service(health::service(serving, stopping.clone()).max_decoding_message_size(limits.name_request_len_max));
-    // `Watch` and `Resolve` encode their responses without the generated code.
-    let router = reflection::add(generated, limits.name_request_len_max, stopping)
-        .into_axum_router()
-        .route_service(WATCH_PATH, WatchService::new(limits, stopping.clone()));
+    // A token for each stream: polling a token takes its lock, which thousands of streams would share.
+    let (for_services, for_keys) = (stopping.clone(), stopping.clone());
+    let watch_services = move |request| watches::responses(request, limits, for_services.child_token());
+    let watch_keys = move |request| keys::watch::responses(request, limits, for_keys.child_token());
+    // Watches and `Resolve` encode their responses without the generated code.
+    let router = reflection::add(generated.into_axum_router(), limits.name_request_len_max, stopping)
+        .route_service(WATCH_PATH, streaming::service(len_max, watch_services))
+        .route_service(keys::watch::PATH, streaming::service(len_max, watch_keys));
     Services {
         router: router.with_state(()),
         resolve: ResolveService::new(RegistryService::new(limits)),

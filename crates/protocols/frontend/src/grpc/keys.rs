@@ -1,7 +1,8 @@
 //! The service for keys.
 
-mod watch;
+pub(super) mod watch;
 
+use futures::stream::Empty;
 use quorate_gateway::Call;
 use quorate_model::keys::{KeyEntry, StoreSize};
 use quorate_proto::{
@@ -11,13 +12,11 @@ use quorate_proto::{
 };
 use quorate_registry::{KeyStoreStatus, WithHeader, WrittenScope};
 use quorate_state::TransactionOutcome;
-use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{
-    Limits,
     admission::{accept, accept_call},
-    error::status,
+    error::{status, unknown_method},
     propagation::PropagationWait,
     response,
 };
@@ -26,11 +25,7 @@ pub(super) type Written = Result<Response<pb::WriteKeysResponse>, Status>;
 
 /// Implements the service for keys.
 #[derive(Debug, Clone)]
-pub(super) struct KeysService {
-    pub(super) limits: Limits,
-    /// Ends the streams.
-    pub(super) stopping: CancellationToken,
-}
+pub(super) struct KeysService;
 
 #[tonic::async_trait]
 impl keys_server::Keys for KeysService {
@@ -154,13 +149,14 @@ impl keys_server::Keys for KeysService {
         Ok(written(result.map_err(status)?, None))
     }
 
-    type WatchKeysStream = watch::Responses;
+    type WatchKeysStream = Empty<Result<pb::WatchKeysResponse, Status>>;
 
+    /// The router passes this method to [`watch`] instead.
     async fn watch_keys(
         &self,
-        request: Request<Streaming<pb::WatchKeysRequest>>,
+        _request: Request<Streaming<pb::WatchKeysRequest>>,
     ) -> Result<Response<Self::WatchKeysStream>, Status> {
-        watch::responses(request, self.limits, self.stopping.child_token()).map(Response::new)
+        Err(unknown_method(watch::PATH))
     }
 }
 

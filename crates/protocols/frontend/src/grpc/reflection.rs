@@ -1,24 +1,40 @@
 //! gRPC reflection: describes the services of a member to tools such as grpcurl.
 
+use std::sync::{Arc, LazyLock};
+
+use axum::{Router, body::Body, extract::Request};
 use futures::StreamExt as _;
 use http_body_util::{BodyStream, StreamBody};
 use quorate_proto::DESCRIPTORS;
 use tokio_util::sync::CancellationToken;
-use tonic::{
-    body::Body,
-    service::{LayerExt as _, Routes},
-};
+use tonic::service::Routes;
 use tonic_health::pb::health_server;
 use tonic_reflection::{
     pb::{v1, v1alpha},
     server::Builder,
 };
-use tower::util::MapRequestLayer;
+use tower::{ServiceExt as _, service_fn};
 
 use super::health;
 
 /// Adds both versions of the reflection service. Their streams end when `stopping` is cancelled.
-pub(super) fn add(routes: Routes, request_len_max: usize, stopping: &CancellationToken) -> Routes {
+pub(super) fn add(router: Router, request_len_max: usize, stopping: &CancellationToken) -> Router {
+    // Few members ever get a request, and the services need 1 MiB.
+    let routes = Arc::new(LazyLock::new(move || routes(request_len_max)));
+    let stopping = stopping.clone();
+    let service = service_fn(move |request: Request| {
+        // The service ends a response stream only with its request stream, which a client may keep open for ever.
+        let stopped = stopping.clone().cancelled_owned();
+        let request = request.map(|body| Body::new(StreamBody::new(BodyStream::new(body).take_until(stopped))));
+        Routes::clone(&routes).oneshot(request)
+    });
+    let path = |name| format!("/{name}/{{*method}}");
+    router
+        .route_service(&path(v1::server_reflection_server::SERVICE_NAME), service.clone())
+        .route_service(&path(v1alpha::server_reflection_server::SERVICE_NAME), service)
+}
+
+fn routes(request_len_max: usize) -> Routes {
     let described = "the descriptors are generated, and checked by a test";
     let v1 = builder(v1::server_reflection_server::SERVICE_NAME)
         .build_v1()
@@ -26,15 +42,8 @@ pub(super) fn add(routes: Routes, request_len_max: usize, stopping: &Cancellatio
     let v1alpha = builder(v1alpha::server_reflection_server::SERVICE_NAME)
         .build_v1alpha()
         .expect(described);
-    // The service ends a response stream only with its request stream, which a client may keep open for ever.
-    let stopping = stopping.clone();
-    let ending = MapRequestLayer::new(move |request: http::Request<Body>| {
-        let stopped = stopping.clone().cancelled_owned();
-        request.map(|body| Body::new(StreamBody::new(BodyStream::new(body).take_until(stopped))))
-    });
-    routes
-        .add_service(ending.named_layer(v1.max_decoding_message_size(request_len_max)))
-        .add_service(ending.named_layer(v1alpha.max_decoding_message_size(request_len_max)))
+    Routes::new(v1.max_decoding_message_size(request_len_max))
+        .add_service(v1alpha.max_decoding_message_size(request_len_max))
 }
 
 /// A reflection service with the name `own`. The descriptors include the services of the peer listener; only those that

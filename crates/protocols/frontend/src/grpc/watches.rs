@@ -1,15 +1,16 @@
-//! The watch service.
+//! The watch service. It is not generated, because its responses contain bytes that streams share.
 
 mod client_stream;
 mod encode;
 mod frame;
 mod requests;
-mod service;
 mod state_transfer;
 #[cfg(test)]
 mod tests;
 
-pub(super) use client_stream::member_stopping;
+pub(super) use client_stream::{member_stopping, responses};
 pub(super) use encode::reset_reason;
 pub(super) use requests::{requests, stream_permit};
-pub(super) use service::{WATCH_PATH, WatchService};
+
+/// The path of the method.
+pub(super) const WATCH_PATH: &str = "/quorate.registry.v1.Watches/Watch";

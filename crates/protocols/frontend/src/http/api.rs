@@ -7,7 +7,6 @@ use http::{
     header::{CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_TYPE, ETAG},
 };
 use prost::Message as _;
-use prost_reflect::MethodDescriptor;
 use quorate_gateway::{Call, Operation, Protocol};
 use quorate_model::Revision;
 use quorate_proto::{
@@ -42,20 +41,13 @@ struct AnyResponse {
 struct Translation {
     route: Route,
     method: &'static Method,
-    descriptor: MethodDescriptor,
 }
 
 /// The routes of the API. Each has the properties of its gRPC method.
 pub(super) fn endpoints() -> impl Iterator<Item = Endpoint> {
     routes().flat_map(|route| {
-        let name = route.method();
-        let found = grpc::method(&format!("/{name}")).zip(contract::method(&name));
-        let (method, descriptor) = found.expect("a test checks the methods of the routes");
-        let translation = Translation {
-            route,
-            method,
-            descriptor,
-        };
+        let method = grpc::method(&format!("/{}", route.method())).expect("a test checks the methods of the routes");
+        let translation = Translation { route, method };
         let operation = Operation {
             protocol: Protocol::Http,
             ..method.operation
@@ -70,11 +62,9 @@ pub(super) fn endpoints() -> impl Iterator<Item = Endpoint> {
 
 impl Translation {
     async fn respond(self, mut request: HttpRequest) -> Result<Response, Failure> {
-        let Self {
-            route,
-            method,
-            descriptor,
-        } = self;
+        let Self { route, method } = self;
+        // Not at the start: the descriptors need 2 MiB, and many members get no request of this API.
+        let descriptor = contract::method(&method.path[1..]).expect("a test checks the methods of the routes");
         let is_raw = route.may_be_raw && raw::is_requested(request.head.uri.query())?;
         let has_value = route.may_be_raw && route.verb == Verb::Put;
         let advise = |failure| {
@@ -138,7 +128,7 @@ pub(super) async fn wait_applied(call: &Call, header: Option<ResponseHeader>) {
 
 /// Sends a stream of pieces as a file.
 async fn download(rpc: &Rpc, method: &'static Method, message: Vec<u8>) -> Result<Response, Failure> {
-    let pieces = rpc.open(method, futures::stream::iter([Bytes::from(message)])).await?;
+    let pieces = rpc.open(method, futures::stream::iter([message])).await?;
     let bytes = futures::stream::try_unfold(pieces, |mut pieces| async move {
         while let Some(message) = pieces.message().await? {
             let message = SaveSnapshotResponse::decode(message).map_err(|error| internal(&error))?;

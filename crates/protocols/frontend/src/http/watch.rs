@@ -27,12 +27,12 @@ use quorate_proto::{
 };
 use serde_json::{Map, Value as Json, json};
 use tokio::{sync::mpsc, time::timeout};
-use tonic::Streaming;
 
 use super::{
     HttpRequest,
     error::Failure,
     json::{self, WatchMessage},
+    rpc::Messages,
 };
 use crate::grpc::Method;
 use recent::Event;
@@ -59,7 +59,7 @@ pub(super) const OPEN_FIELDS: [&str; 3] = ["clientId", "sessionId", "progressInt
 
 /// A watch that sends its messages as events.
 struct EventStream {
-    messages: Streaming<Bytes>,
+    messages: Messages,
     requests: mpsc::Sender<Vec<u8>>,
     is_of_keys: bool,
     /// The revision to acknowledge as soon as its event has been sent.
@@ -85,7 +85,7 @@ pub(super) async fn events(
     let later = stream::unfold(receiver, |mut receiver| async move {
         Some((receiver.recv().await?, receiver))
     });
-    let requests = stream::iter(requests).chain(later).map(Bytes::from);
+    let requests = stream::iter(requests).chain(later);
     let mut events = EventStream {
         messages: http.rpc.open(method, requests).await?,
         requests: sender,

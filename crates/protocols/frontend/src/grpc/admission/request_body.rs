@@ -14,8 +14,7 @@ use quorate_gateway::{BodyMemory, Call, SMALL_BODY_LEN_MAX};
 use quorate_model::limits::REQUEST_LEN_MAX;
 use tonic::Status;
 
-/// The prefix of a message: a byte for compression, and four for the length.
-const PREFIX_LEN: usize = 5;
+use crate::grpc::PREFIX_LEN;
 
 /// The memory of a decoded message for each of its bytes. The decoder rejects a request that needs more than 16 MiB.
 const DECODED_LEN_PER_BYTE: usize = 16;

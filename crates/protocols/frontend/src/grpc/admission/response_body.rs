@@ -21,6 +21,8 @@ use quorate_proto::status::Reason;
 use quorate_registry::{CallerKey, Share};
 use tonic::{Status, codegen::StdError, metadata::GRPC_CONTENT_TYPE};
 
+use crate::grpc::streaming::{PREFIX_LEN, put_prefix};
+
 /// The request header with the maximum length of the response in bytes.
 pub(crate) const MAX_RESPONSE_BYTES: &str = "quorate-max-response-bytes";
 
@@ -29,9 +31,6 @@ const DEFAULT_LEN_MAX: usize = 4 << 20;
 
 /// Clients with this user agent have no limit: the Rust SDK accepts 64 MiB, and does not send the header.
 const SDK_AGENT: &str = "tonic/";
-
-/// The prefix of a message: a byte for compression, and four for the length.
-const PREFIX_LEN: usize = 5;
 
 /// Processor time for sending a response, in nanoseconds for each byte.
 const NANOS_PER_RESPONSE_BYTE: u64 = 1;
@@ -93,8 +92,7 @@ pub(in crate::grpc) fn unary_response(
     };
     let len = own.encoded_len() + copied.len();
     let mut message = Vec::<u8>::with_capacity(PREFIX_LEN + len);
-    message.put_u8(0);
-    message.put_u32(u32::try_from(len).expect("no response is longer than 4 GiB"));
+    put_prefix(len, &mut message);
     own.encode_raw(&mut message);
     message.extend_from_slice(&copied);
     let mut success = HeaderMap::with_capacity(1);

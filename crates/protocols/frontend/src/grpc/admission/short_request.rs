@@ -10,13 +10,12 @@ use http_body_util::{BodyExt as _, BodyStream, StreamBody};
 use hyper::body::Frame;
 use prost::Message;
 
+use crate::grpc::PREFIX_LEN;
+
 const ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 
 /// The longest message. It is too short for the limits of memory and of elements to apply.
 const LEN_MAX: usize = 1 << 10;
-
-/// The prefix of a message: a byte for compression, and four for the length.
-const PREFIX_LEN: usize = 5;
 
 /// Returns the message, or else a body with the same content.
 pub(super) async fn read<M: Message + Default>(headers: &HeaderMap, mut body: Body) -> Result<M, Body> {

@@ -27,11 +27,12 @@ use crate::grpc::{
     admission::accept_call,
     error::status,
     response,
+    streaming::Responses,
     watches::{member_stopping, requests, reset_reason, stream_permit},
 };
 
-/// The responses of a stream.
-pub(super) type Responses = BoxStream<'static, Result<pb::WatchKeysResponse, Status>>;
+/// The path of the method.
+pub(in crate::grpc) const PATH: &str = "/quorate.registry.v1.Keys/WatchKeys";
 
 type Requests = BoxStream<'static, Result<pb::WatchKeysRequest, Status>>;
 
@@ -47,15 +48,16 @@ struct ClientStream {
 }
 
 /// The responses to the requests of a client. They end when the client closes the stream, or at `stopping`.
-pub(super) fn responses(
+pub(in crate::grpc) fn responses(
     request: Request<Streaming<pb::WatchKeysRequest>>,
     limits: Limits,
     stopping: CancellationToken,
-) -> Result<Responses, Status> {
+) -> Result<Responses<pb::WatchKeysResponse>, Status> {
     let permit = stream_permit(request.extensions().get::<ClientConnection>(), limits)?;
     let (call, messages) = accept_call(request);
     let requests = requests(messages, limits.watch_open_timeout, permit);
-    let opened = stream::once(open(call, requests, stopping));
+    // Boxed, so that its memory is freed once the stream is open.
+    let opened = stream::once(Box::pin(open(call, requests, stopping)));
     let updates = opened.map_ok(|(first, stream)| {
         // Boxed, because it is moved for each message.
         stream::iter([Ok(first)]).chain(stream::try_unfold(Box::new(stream), ClientStream::next))

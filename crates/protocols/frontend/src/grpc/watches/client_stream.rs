@@ -9,10 +9,10 @@ use std::{
 
 use futures::{
     StreamExt as _,
-    stream::{self, BoxStream, Stream},
+    stream::{self, Stream},
 };
 use prost::Message as _;
-use quorate_gateway::{BodyMemory, Call};
+use quorate_gateway::{BodyMemory, Call, ClientConnection};
 use quorate_model::{Epoch, Revision, SubscriptionId};
 use quorate_net::PollGate;
 use quorate_proto::{
@@ -23,13 +23,10 @@ use quorate_proto::{
 };
 use quorate_registry::{Error, WatchStream, WatchUpdate, Watcher};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
-use tonic::Status;
+use tonic::{Request, Status, Streaming};
 
-use super::{encode, frame::Frame, state_transfer::StateTransfer};
-use crate::grpc::{error::status, response};
-
-/// The responses of a stream.
-pub(super) type Frames = BoxStream<'static, Result<Frame, Status>>;
+use super::{encode, frame::Frame, requests, state_transfer::StateTransfer, stream_permit};
+use crate::grpc::{Limits, admission::accept_call, error::status, response, streaming::Responses};
 
 type Message = Result<pb::WatchRequest, Status>;
 
@@ -70,13 +67,16 @@ enum Step {
 }
 
 /// The responses to the requests of a client. The stream ends when the client closes it, or this member stops.
-pub(super) fn frames(
-    call: Call,
-    address: String,
-    requests: impl Stream<Item = Message> + Send + Unpin + 'static,
+pub(in crate::grpc) fn responses(
+    request: Request<Streaming<pb::WatchRequest>>,
+    limits: Limits,
     stopping: CancellationToken,
-) -> Frames {
-    let opening = async move { open(call, address, requests, stopping).await };
+) -> Result<Responses<Frame>, Status> {
+    let permit = stream_permit(request.extensions().get::<ClientConnection>(), limits)?;
+    let (call, messages) = accept_call(request);
+    let requests = requests(messages, limits.watch_open_timeout, permit);
+    // Boxed, so that its memory is freed once the stream is open.
+    let opening = Box::pin(open(call, requests, stopping));
     let frames = stream::once(opening).flat_map(|opened| match opened {
         Ok(Some(stream)) => {
             // Boxed, because it is moved for each frame.
@@ -85,16 +85,11 @@ pub(super) fn frames(
         Ok(None) => stream::empty().boxed(),
         Err(status) => stream::iter([Err(status)]).boxed(),
     });
-    frames.boxed()
+    Ok(frames.boxed())
 }
 
 /// Opens the stream with the first message, which may identify the client. Returns none if the client closes it before.
-async fn open<S>(
-    call: Call,
-    address: String,
-    mut requests: S,
-    stopping: CancellationToken,
-) -> Result<Option<ClientStream<S>>, Status>
+async fn open<S>(call: Call, mut requests: S, stopping: CancellationToken) -> Result<Option<ClientStream<S>>, Status>
 where
     S: Stream<Item = Message> + Send + Unpin,
 {
@@ -118,7 +113,7 @@ where
     let watcher = Watcher {
         client,
         session,
-        address,
+        address: call.address().map(|address| address.to_string()).unwrap_or_default(),
     };
     let (header, mut watch) = call.registry().watch(watcher).map_err(status)?;
     watch.set_progress_interval(progress_interval.as_duration());
@@ -183,7 +178,8 @@ impl<S: Stream<Item = Message> + Send + Unpin> ClientStream<S> {
             tokio::task::consume_budget().await;
             let step = tokio::select! {
                 biased;
-                message = future::poll_fn(|cx| self.input.poll_request(cx)) => self.on_request(message).await,
+                // Boxed, because a waiting stream would otherwise have the size of a subscription in progress.
+                message = future::poll_fn(|cx| self.input.poll_request(cx)) => Box::pin(self.on_request(message)).await,
                 // Other updates wait until the snapshot is sent. Requests do not: the client may unsubscribe.
                 () = future::ready(()), if self.state_transfer.is_some() => self.send_part(),
                 update = self.watch.next() => self.queue_update(update),

@@ -1,24 +1,12 @@
 //! Messages that contain bytes shared by many streams.
 
 use bytes::{BufMut, Bytes};
-use prost::{
-    Message as _,
-    encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len},
-};
+use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
 use quorate_model::SubscriptionId;
-use quorate_proto::{codec::MessageDecoder, registry as pb};
+use quorate_proto::registry as pb;
 use quorate_watch::MessageChunks;
-use tonic::{
-    Status,
-    codec::{BufferSettings, Codec, EncodeBuf, Encoder},
-};
 
-/// The buffers of a stream: requests are short, and most updates are single changes or progress markers. There may be
-/// many thousand streams.
-const BUFFER_LEN: usize = 512;
-
-/// Bytes that are collected before they are passed to the connection.
-const YIELD_LEN: usize = 32 << 10;
+use crate::grpc::streaming;
 
 /// The field numbers of `WatchResponse`. Batches and snapshots are framed with them, without being copied into a
 /// message.
@@ -27,23 +15,12 @@ pub(super) const RESET_FIELD: u32 = 3;
 pub(super) const LOADS_FIELD: u32 = 7;
 const SUBSCRIPTION_FIELD: u32 = 1;
 
-/// The maximum length of an encoded subscription id.
-const SUBSCRIPTION_LEN_MAX: usize = 11;
-
 /// An encoded message: a few bytes for the subscription id, and chunks that other streams may share.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::grpc) struct Frame {
     subscription: Option<SubscriptionId>,
     pieces: MessageChunks,
 }
-
-/// Encodes frames and decodes requests.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct FrameCodec;
-
-/// Encodes frames.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct FrameEncoder;
 
 // === impl Frame ===
 
@@ -52,7 +29,7 @@ impl Frame {
     pub(super) fn of(message: &pb::WatchResponse) -> Self {
         Self {
             subscription: None,
-            pieces: [message.encode_to_vec().into()].into(),
+            pieces: [prost::Message::encode_to_vec(message).into()].into(),
         }
     }
 
@@ -67,11 +44,19 @@ impl Frame {
     #[cfg(test)]
     pub(super) fn to_message(&self) -> pb::WatchResponse {
         let mut bytes = Vec::new();
-        self.put(&mut bytes);
-        pb::WatchResponse::decode(bytes.as_slice()).unwrap()
+        streaming::Encode::encode(self, &mut bytes);
+        assert_eq!(bytes.len(), streaming::Encode::encoded_len(self));
+        prost::Message::decode(bytes.as_slice()).unwrap()
+    }
+}
+
+impl streaming::Encode for Frame {
+    fn encoded_len(&self) -> usize {
+        let id_len = |id: SubscriptionId| key_len(SUBSCRIPTION_FIELD) + encoded_len_varint(id.get());
+        self.subscription.map_or(0, id_len) + self.pieces.iter().map(Bytes::len).sum::<usize>()
     }
 
-    fn put(&self, into: &mut impl BufMut) {
+    fn encode(&self, into: &mut Vec<u8>) {
         if let Some(id) = self.subscription {
             encode_key(SUBSCRIPTION_FIELD, WireType::Varint, into);
             encode_varint(id.get(), into);
@@ -105,36 +90,4 @@ pub(super) fn entry(field: u32, message: &impl prost::Message, into: &mut Vec<u8
 pub(super) fn entry_len(field: u32, message: &impl prost::Message) -> usize {
     let len = message.encoded_len();
     key_len(field) + encoded_len_varint(len as u64) + len
-}
-
-// === impl FrameCodec ===
-
-impl Codec for FrameCodec {
-    type Encode = Frame;
-    type Decode = pb::WatchRequest;
-    type Encoder = FrameEncoder;
-    type Decoder = MessageDecoder<pb::WatchRequest>;
-
-    fn encoder(&mut self) -> FrameEncoder {
-        FrameEncoder
-    }
-
-    fn decoder(&mut self) -> Self::Decoder {
-        MessageDecoder::default()
-    }
-}
-
-impl Encoder for FrameEncoder {
-    type Item = Frame;
-    type Error = Status;
-
-    fn encode(&mut self, frame: Frame, into: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        into.reserve(SUBSCRIPTION_LEN_MAX + frame.pieces.iter().map(Bytes::len).sum::<usize>());
-        frame.put(into);
-        Ok(())
-    }
-
-    fn buffer_settings(&self) -> BufferSettings {
-        BufferSettings::new(BUFFER_LEN, YIELD_LEN)
-    }
 }
