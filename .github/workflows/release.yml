@@ -30,7 +30,8 @@ jobs:
           fi
       - run: |
           rustup target add aarch64-unknown-linux-gnu
-          deploy/package arm64
+          rustup component add llvm-tools
+          deploy/package --pgo arm64
       - uses: actions/upload-artifact@v4
         with:
           name: packages

@@ -54,24 +54,30 @@ fn build(stage: &[Instruction]) -> Result<Root, String> {
     let compiler = format!(
         "#!/bin/sh\n\
          [ \"$1\" = build ] || exec '{}' \"$@\"\n\
-         if [ \"$2\" = --profile ]; then profile=$3; else profile=release; fi\n\
          while [ \"$1\" != --package ]; do shift; done\n\
-         install -D /quorate \"{SOURCES}/target/$profile/${{2%-cli}}\"\n",
+         install -D /quorate \"{SOURCES}/target/release/$2\"\n",
         env!("CARGO")
     );
     fs::copy(binary_under_test(), root.join("/quorate")).unwrap();
     fs::create_dir_all(root.join("/compiler")).unwrap();
-    fs::write(root.join("/compiler/cargo"), compiler).unwrap();
-    fs::set_permissions(root.join("/compiler/cargo"), fs::Permissions::from_mode(0o755)).unwrap();
+    write_script(&root, "/compiler/cargo", &compiler);
+    write_script(&root, "/compiler/rustup", "#!/bin/sh\n");
     fs::create_dir_all(root.join(SOURCES)).unwrap();
     root.share(&tree::root());
     let copy = format!("tar --create --exclude-from deploy/Dockerfile.dockerignore . | tar --extract -C {SOURCES}");
     root.run(&tree::root(), &copy);
+    let optimizer = "#!/bin/sh\ninstall -D /quorate target/pgo/quorate\n";
+    write_script(&root, &format!("{SOURCES}/deploy/pgo/build"), optimizer);
     assert_eq!(only(stage, "WORKDIR"), SOURCES);
     for (_, script) in stage.iter().filter(|(name, _)| name == "RUN") {
         root.run(Path::new(SOURCES), &format!("PATH=/compiler:$PATH\n{script}"));
     }
     Ok(root)
+}
+
+fn write_script(root: &Root, path: &str, text: &str) {
+    fs::write(root.join(path), text).unwrap();
+    fs::set_permissions(root.join(path), fs::Permissions::from_mode(0o755)).unwrap();
 }
 
 /// Copies the files of the image from the first stage.
