@@ -14,6 +14,7 @@ mod lapses;
 mod member;
 mod neighbour;
 mod stored;
+mod streams;
 
 use std::{cell::Cell, env, fs, net::SocketAddr};
 

@@ -36,6 +36,11 @@ pub(crate) use dns::serve_dns_over_udp;
 pub(crate) use half_close::{HalfClose, LastRequest, Pauses};
 pub(crate) use handshakes::HANDSHAKES_MAX;
 
+/// The kernel closes a connection whose other end accepts no data for this time. HTTP/2 keepalive, which takes half as
+/// long, cannot close a full socket, because it waits until its last frame is written.
+#[cfg(target_os = "linux")]
+const SEND_TIMEOUT_MS: u32 = 60_000;
+
 /// Accepts connections. Injected, so that a simulated node can use a simulated network.
 pub trait Listener: fmt::Debug + Send + 'static {
     /// Waits for the next connection, and returns it with its source address. Cancel-safe: no connection is lost if the
@@ -117,6 +122,9 @@ impl Listener for BoundTcpListener {
             // Without TCP_NODELAY, a response waits for the acknowledgement of the previous one: ten times fewer reads
             // per second.
             stream.set_nodelay(true)?;
+            // Some sandboxes lack the option.
+            #[cfg(target_os = "linux")]
+            let _unsupported = rustix::net::sockopt::set_tcp_user_timeout(&stream, SEND_TIMEOUT_MS);
             Ok((Box::pin(stream) as BoxIo, address))
         })
     }

@@ -2,6 +2,7 @@
 
 use std::{
     convert::Infallible,
+    future::pending,
     net::{Shutdown, SocketAddr},
     ops::Range,
 };
@@ -17,7 +18,9 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use quorate_tests::SETTLED_WITHIN;
 use serde_json::Value;
 use tokio::{
-    net::{TcpSocket, TcpStream},
+    io::copy_bidirectional,
+    net::{TcpListener, TcpSocket, TcpStream},
+    sync::oneshot,
     task::JoinSet,
     time::timeout,
 };
@@ -31,6 +34,9 @@ const CONCURRENT: usize = 64;
 /// The rest of an unread response stays at the member.
 const STREAM_WINDOW: u32 = 16 << 10;
 
+/// More than the streams of a kind, so that unread streams do not block the connection.
+const WINDOWS_PER_CONNECTION: u32 = 320;
+
 pub(super) type Body = UnsyncBoxBody<Bytes, Infallible>;
 
 /// A request that was sent. It stays open until this is dropped.
@@ -43,7 +49,7 @@ pub(super) struct Connection {
     sender: http2::SendRequest<Body>,
     token: String,
     socket: std::net::TcpStream,
-    _driver: JoinSet<hyper::Result<()>>,
+    tasks: JoinSet<hyper::Result<()>>,
 }
 
 /// Connects from another address than the neighbour, because connections are counted by address.
@@ -75,19 +81,41 @@ impl Connection {
     }
 
     pub(super) async fn open_from(host: u8, address: SocketAddr, token: &str) -> Self {
-        let socket = connect_from(host, address).await.into_std().unwrap();
+        Self::start(connect_from(host, address).await, STREAM_WINDOW, token).await
+    }
+
+    /// A connection with large windows, like those of gRPC libraries. After a message to the sender, the connection reads
+    /// nothing from its socket, like a stopped process.
+    pub(super) async fn open_freezable(address: SocketAddr, token: &str) -> (Self, oneshot::Sender<()>) {
+        let listener = TcpListener::bind((address.ip(), 0)).await.unwrap();
+        let socket = connect(listener.local_addr().unwrap()).await;
+        let (mut near, mut far) = (listener.accept().await.unwrap().0, connect(address).await);
+        let (freeze, frozen) = oneshot::channel();
+        let mut connection = Self::start(socket, 4 << 20, token).await;
+        connection.tasks.spawn(async move {
+            tokio::select! {
+                _closed = copy_bidirectional(&mut near, &mut far) => Ok(()),
+                Ok(()) = frozen => pending().await,
+            }
+        });
+        (connection, freeze)
+    }
+
+    async fn start(socket: TcpStream, window: u32, token: &str) -> Self {
+        let socket = socket.into_std().unwrap();
         socket.set_nodelay(true).unwrap();
         let io = TokioIo::new(TcpStream::from_std(socket.try_clone().unwrap()).unwrap());
         let mut builder = http2::Builder::new(TokioExecutor::new());
-        builder.initial_stream_window_size(STREAM_WINDOW);
+        builder.initial_stream_window_size(window);
+        builder.initial_connection_window_size(window * WINDOWS_PER_CONNECTION);
         let (sender, connection) = Box::pin(builder.handshake::<_, Body>(io)).await.unwrap();
-        let mut driver = JoinSet::new();
-        driver.spawn(connection);
+        let mut tasks = JoinSet::new();
+        tasks.spawn(connection);
         Self {
             sender,
             token: token.to_owned(),
             socket,
-            _driver: driver,
+            tasks,
         }
     }
 

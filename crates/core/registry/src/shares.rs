@@ -79,6 +79,15 @@ impl Shares {
 
     /// Takes `amount` of the limit for `caller`.
     pub fn acquire(self: &Arc<Self>, caller: CallerKey, amount: usize) -> Result<Share, LimitReached> {
+        let acquired = self.acquire_unreported(caller, amount);
+        if let Err(LimitReached::Caller { .. }) = acquired {
+            self.reports.record(self.limit, caller);
+        }
+        acquired
+    }
+
+    /// Like [`Self::acquire`], for work that a failure does not refuse. Neither the log nor the metrics show it.
+    pub fn acquire_unreported(self: &Arc<Self>, caller: CallerKey, amount: usize) -> Result<Share, LimitReached> {
         let (limit, max) = (self.limit, self.max);
         let mut usage = self.usage();
         let free = max.saturating_sub(usage.total);
@@ -87,8 +96,6 @@ impl Shares {
         }
         let used = usage.by_caller.get(&caller).copied().unwrap_or_default();
         if used >= free.saturating_mul(FREE_MULTIPLE) {
-            drop(usage);
-            self.reports.record(limit, caller);
             return Err(LimitReached::Caller { limit, used, caller });
         }
         usage.total += amount;

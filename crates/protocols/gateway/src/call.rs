@@ -278,6 +278,11 @@ impl Call {
         body.expect("messages of streams are never refused")
     }
 
+    /// Waits until a stream may encode a message of `len` bytes. Fails if the caller's other streams stay unread.
+    pub async fn wait_for_stream_memory(&self, len: usize) -> Result<(), Error> {
+        self.unread_responses().wait_for_stream_memory(self.caller(), len).await
+    }
+
     fn held(&self) -> MutexGuard<'_, Held> {
         self.0.held.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -2,6 +2,9 @@
 //!
 //! HTTP/2 allows a client to send requests and read nothing of the responses. This module passes a long response to the
 //! connection piece by piece. If the client does not read a piece, the rest is dropped.
+//!
+//! Messages of streams have a limit of their own, because one change can cause thousands of them. Beyond that limit, a
+//! long message waits before it is encoded, and is not refused.
 
 use std::{
     collections::BTreeMap,
@@ -19,6 +22,7 @@ use axum::body::Body;
 use bytes::{Buf as _, BufMut as _, Bytes, buf::Chain};
 use hyper::body::{Body as HttpBody, Frame};
 use quorate_registry::{CallerKey, CallerLimit, LimitReached, LimitReports, Share, Shares};
+use tokio::time::{Instant, sleep};
 
 use crate::{Error, Reason};
 
@@ -37,13 +41,26 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 /// No request has more time for its response.
 const IDLE_SWEEPS_MAX: u32 = 3;
 
+/// Shorter messages of streams never wait, so that changes and progress markers pass a caller's unread messages.
+const WAITING_LEN_MIN: usize = 32 << 10;
+
+/// The longest wait of a message for memory. By then, the messages that were unread at its start are dropped.
+const WAIT_MAX: Duration = SWEEP_INTERVAL.saturating_mul(IDLE_SWEEPS_MAX + 1);
+
+/// The pauses of a waiting message, which grow with its wait. Waking all of them for each sent message would cost more.
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
 /// The unread responses of a member.
 #[derive(Debug)]
 pub struct UnreadResponses {
     len_max: usize,
+    /// The bytes of responses and of messages together.
     len: Arc<AtomicUsize>,
-    /// Divides the limit between callers.
+    /// Divides the limit of responses between callers.
     shares: Arc<Shares>,
+    /// The same for messages of streams.
+    stream_shares: Arc<Shares>,
     /// Locked only for responses in several pieces.
     responses: Mutex<Responses>,
 }
@@ -98,7 +115,7 @@ struct State {
 struct Rest {
     bytes: Chain<Bytes, Bytes>,
     _reservation: Reservation,
-    /// Absent for messages of streams.
+    /// Absent for a message of a stream beyond the share of its caller.
     _share: Option<Share>,
 }
 
@@ -112,12 +129,14 @@ struct Piece {
 // === impl UnreadResponses ===
 
 impl UnreadResponses {
-    /// Limits unread responses to `len_max` bytes.
+    /// Limits unread responses to `len_max` bytes, and long messages of streams to as many.
     pub fn new(len_max: usize, reports: Arc<LimitReports>) -> Self {
+        let shares = |reports| Arc::new(Shares::new(CallerLimit::UnreadResponses, len_max, reports));
         Self {
             len_max,
             len: Arc::default(),
-            shares: Arc::new(Shares::new(CallerLimit::UnreadResponses, len_max, reports)),
+            shares: shares(Arc::clone(&reports)),
+            stream_shares: shares(reports),
             responses: Mutex::default(),
         }
     }
@@ -130,7 +149,7 @@ impl UnreadResponses {
         }
         let share = self.shares.acquire(caller, bytes.len());
         let share = share.map_err(|reached| self.refused(reached))?;
-        let reservation = self.reserve(bytes.len()).ok_or_else(|| self.overloaded())?;
+        let reservation = Reservation::new(bytes.len(), &self.len);
         Ok(Bytes::from_owner(SharedBytes {
             bytes,
             _reservation: reservation,
@@ -138,8 +157,31 @@ impl UnreadResponses {
         }))
     }
 
+    /// Waits until a stream of `caller` may encode a message of `len` bytes. The message counts from [`Self::hold`] on.
+    pub async fn wait_for_stream_memory(&self, caller: CallerKey, len: usize) -> Result<(), Error> {
+        if len < WAITING_LEN_MIN {
+            return Ok(());
+        }
+        // Room for the shorter messages that share its buffer, or for its translation to JSON.
+        let (len, began) = (2 * len, Instant::now());
+        while began.elapsed() < WAIT_MAX {
+            if self.stream_shares.acquire_unreported(caller, len).is_ok() {
+                return Ok(());
+            }
+            // Boxed, so that other streams do not have the memory of a timer.
+            Box::pin(sleep((began.elapsed() / 4).clamp(PAUSE_MIN, PAUSE_MAX))).await;
+        }
+        self.stream_shares.acquire(caller, len).map(drop).map_err(|reached| {
+            let advice = "close the streams that are not read, or use another member";
+            Error::new(
+                Reason::Overloaded,
+                format!("this member has reached its limit of {reached}: {advice}"),
+            )
+        })
+    }
+
     /// Registers a response to `caller`, which consists of its own bytes and of bytes from [`Self::share`]. Fails if
-    /// the limit is reached, except for messages of streams: they are short, and a stream has one at a time.
+    /// the limit is reached, except for messages of streams: see [`Self::wait_for_stream_memory`].
     pub fn hold(
         self: &Arc<Self>,
         caller: CallerKey,
@@ -147,13 +189,13 @@ impl UnreadResponses {
         shared: Bytes,
         is_stream: bool,
     ) -> Result<Unread, Error> {
-        let share = (!is_stream).then(|| self.shares.acquire(caller, own.len()));
-        let share = share.transpose().map_err(|reached| self.refused(reached))?;
-        let reservation = match self.reserve(own.len()) {
-            Some(reservation) => reservation,
-            None if is_stream => Reservation::new(own.len(), &self.len),
-            None => return Err(self.overloaded()),
+        let share = if is_stream {
+            self.stream_shares.acquire_unreported(caller, own.len()).ok()
+        } else {
+            let share = self.shares.acquire(caller, own.len());
+            Some(share.map_err(|reached| self.refused(reached))?)
         };
+        let reservation = Reservation::new(own.len(), &self.len);
         let rest = Rest {
             bytes: own.chain(shared),
             _reservation: reservation,
@@ -199,7 +241,7 @@ impl UnreadResponses {
     /// Drops unread responses regularly.
     pub(crate) async fn sweep_forever(self: Arc<Self>) {
         loop {
-            tokio::time::sleep(SWEEP_INTERVAL).await;
+            sleep(SWEEP_INTERVAL).await;
             self.sweep();
         }
     }
@@ -211,11 +253,6 @@ impl UnreadResponses {
         for response in responses {
             response.sweep(is_short);
         }
-    }
-
-    fn reserve(&self, len: usize) -> Option<Reservation> {
-        let reservation = Reservation::new(len, &self.len);
-        (self.len.load(Ordering::Relaxed) <= self.len_max).then_some(reservation)
     }
 
     fn refused(&self, reached: LimitReached) -> Error {

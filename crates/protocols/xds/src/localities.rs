@@ -94,6 +94,10 @@ impl Localities {
         (self.encoded.iter()).fold(distances, |hash, locality| xxh3_64_with_seed(locality, hash))
     }
 
+    pub(crate) fn encoded_len(&self) -> usize {
+        self.encoded.iter().map(Vec::len).sum()
+    }
+
     /// The approximate memory in bytes. The addresses of a group are about as long as its encoding.
     pub(crate) fn memory(&self) -> usize {
         self.encoded

@@ -32,7 +32,7 @@ pub(crate) struct Response {
     version: Version,
     /// By name, each with the hash of its content.
     resources: BTreeMap<String, (u64, Vec<u8>)>,
-    len: usize,
+    pub(crate) len: usize,
     pub(crate) removed: Vec<String>,
     /// Follows the version in state of the world, which gRPC uses.
     pub(crate) version_suffix: String,

@@ -190,7 +190,7 @@ impl Stream {
         loop {
             for kind in Kind::ALL {
                 if let Some(response) = self.next_response(kind).await? {
-                    return Ok(Some(self.call.stream_message(response)));
+                    return Ok(Some(response));
                 }
             }
             // Yields after a while, even if the client sends many requests.

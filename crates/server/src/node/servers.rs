@@ -38,6 +38,10 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// have the same limit. That of HTTP/2 is 16 KiB.
 const HEAD_LEN_MAX: usize = 32 << 10;
 
+/// A stream passes its next message to an HTTP/2 connection while fewer of its bytes wait there. No limit counts short
+/// messages, and each takes about 1 KiB however short it is.
+const QUEUED_LEN_MAX: usize = 256;
+
 /// The longest age of a surplus connection: enough for one response.
 const SURPLUS_AGE_MAX: Duration = Duration::from_secs(2);
 
@@ -113,6 +117,7 @@ impl Server {
         http.http2()
             .timer(TokioTimer::new())
             .max_concurrent_streams(STREAMS_PER_CONNECTION_MAX)
+            .max_send_buf_size(QUEUED_LEN_MAX)
             .keep_alive_interval(KEEPALIVE_INTERVAL)
             .keep_alive_timeout(KEEPALIVE_TIMEOUT)
             .max_pending_accept_reset_streams(RESETS_PENDING_MAX)

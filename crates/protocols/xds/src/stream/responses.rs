@@ -2,7 +2,7 @@
 
 use std::{mem, sync::Arc, time::Duration};
 
-use bytes::Bytes;
+use axum::body::Body;
 use quorate_gateway::Error;
 use quorate_model::ServiceKey;
 use quorate_registry::ReadableCatalog;
@@ -39,7 +39,7 @@ const FIRST_LOOKUP_WAIT: Duration = Duration::from_secs(12);
 
 impl Stream {
     /// The next response of a type, if one is due and the client has replied to the last one.
-    pub(super) async fn next_response(&mut self, kind: Kind) -> Result<Option<Bytes>, Error> {
+    pub(super) async fn next_response(&mut self, kind: Kind) -> Result<Option<Body>, Error> {
         let resources = &self.types[kind as usize];
         if !resources.is_requested || resources.subscriptions.is_awaiting_reply() {
             return Ok(None);
@@ -62,8 +62,11 @@ impl Stream {
         self.subscriptions(kind).await_reply(nonce.clone());
         self.shared.responses.add(1);
         let message = response.encode(self.variant, nonce);
-        self.spend(message.len(), TIME_PER_BYTE).await;
-        Ok(Some(message))
+        let len = message.len();
+        // Before other streams run, so that they see its memory.
+        let body = self.call.stream_message(message);
+        self.spend(len, TIME_PER_BYTE).await;
+        Ok(Some(body))
     }
 
     /// A response with the due resources that differ from those of the client.
@@ -142,6 +145,9 @@ impl Stream {
             if list.pending_since.is_some_and(|since| self.defer(&name, since)) {
                 tracing::trace!(name = &*name.text, "the endpoints wait for the lookup of a host name");
             } else if self.subscriptions(Kind::Endpoints).offer(&name, list.hash) {
+                self.call
+                    .wait_for_stream_memory(response.len + list.localities.encoded_len())
+                    .await?;
                 let resource = self.layout.resource(&name.text, &list.localities, &mut self.slots);
                 response.push(&name.text, list.hash, list.revision, resource);
             } else {

@@ -111,7 +111,11 @@ impl ClientStream {
                 request = self.requests.next(), if !self.is_half_closed => request.transpose()?,
                 update = self.watch.next() => {
                     match update.map_err(status)? {
-                        KeyWatchUpdate::Part(part) => return Ok(Some((part_to_wire(&part), self))),
+                        KeyWatchUpdate::Part(part) => {
+                            let update = part_to_wire(&part);
+                            self.call.wait_for_stream_memory(update.encoded_len()).await?;
+                            return Ok(Some((update, self)));
+                        }
                         KeyWatchUpdate::Progress { epoch, revision, staleness } => {
                             return Ok(Some((progress_to_wire(epoch, revision, staleness), self)));
                         }

@@ -26,7 +26,13 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::{Request, Status, Streaming};
 
 use super::{encode, frame::Frame, requests, state_transfer::StateTransfer, stream_permit};
-use crate::grpc::{Limits, admission::accept_call, error::status, response, streaming::Responses};
+use crate::grpc::{
+    Limits,
+    admission::accept_call,
+    error::status,
+    response,
+    streaming::{self, Responses},
+};
 
 type Message = Result<pb::WatchRequest, Status>;
 
@@ -168,7 +174,11 @@ impl<S: Stream<Item = Message> + Send + Unpin> ClientStream<S> {
     async fn next(mut self: Box<Self>) -> Option<(Result<Frame, Status>, Option<Box<Self>>)> {
         loop {
             if let Some(frame) = self.frames.pop_front() {
-                return Some((Ok(frame), Some(self)));
+                let len = streaming::Encode::encoded_len(&frame);
+                return Some(match self.call.wait_for_stream_memory(len).await {
+                    Ok(()) => (Ok(frame), Some(self)),
+                    Err(error) => (Err(error.into()), None),
+                });
             }
             if self.input.requests.is_none() && !self.watch.has_subscriptions() {
                 self.watch.close();

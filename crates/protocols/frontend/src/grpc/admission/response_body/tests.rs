@@ -171,6 +171,28 @@ fn message_of_a_stream_is_dropped_only_when_memory_is_short() {
     next(&mut body).expect_err("an error resets the stream");
 }
 
+#[tokio::test(start_paused = true)]
+async fn only_long_messages_of_the_same_caller_wait_for_its_unread_streams() {
+    let responses = responses(8 * MIB);
+    let hold = |_| {
+        responses
+            .hold(CallerKey::Unknown, message(MIB), Bytes::new(), true)
+            .unwrap()
+    };
+    let unread: Vec<_> = (0..10).map(hold).collect();
+    let wait = |caller, len| Box::pin(responses.wait_for_stream_memory(caller, len));
+    wait(CallerKey::Unknown, 1_000).now_or_never().unwrap().unwrap();
+    wait(CallerKey::Administrator, MIB / 2).now_or_never().unwrap().unwrap();
+    next_piece(&mut unary(message(MIB), &responses));
+
+    let refused = wait(CallerKey::Unknown, MIB / 2).await.unwrap_err();
+    assert_eq!(Reason::of(&refused.into()), Reason::Overloaded);
+    let mut waiting = wait(CallerKey::Unknown, MIB / 2);
+    assert!((&mut waiting).now_or_never().is_none());
+    drop(unread);
+    waiting.await.unwrap();
+}
+
 #[test]
 fn response_longer_than_the_client_accepts_is_rejected_with_advice() {
     let responses = responses(16 * MIB);

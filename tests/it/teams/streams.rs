@@ -1,0 +1,143 @@
+//! Streams whose messages are not read.
+
+use std::{fs, net::IpAddr, time::Duration};
+
+use bytes::{BufMut as _, Bytes};
+use futures::future::try_join_all;
+use http_body_util::BodyExt as _;
+use hyper::body::Incoming;
+use prost::Message;
+use quorate_proto::registry::{WatchKeysRequest, watch_keys_request};
+use quorate_tests::{ProcessEnvironment, SETTLED_WITHIN, ensure, eventually, peak_resident};
+use serde_json::json;
+use tokio::time::timeout;
+
+use super::{
+    Site,
+    connection::{Connection, stalled},
+    create_token,
+};
+
+/// The streams on one connection, which has at most 256 watches.
+const STREAMS: usize = 250;
+
+const LARGE_LEN: usize = 500_000;
+
+/// Opens watches of a prefix, and reads nothing after their first message.
+async fn watch(api: &Connection, prefix: &str, count: usize) -> Vec<Incoming> {
+    let start = watch_keys_request::Start {
+        prefix: Some(prefix.to_owned()),
+        progress_interval_ms: 60_000,
+        ..Default::default()
+    };
+    let request = WatchKeysRequest {
+        request: Some(watch_keys_request::Request::Start(start)),
+    };
+    let mut message = vec![0];
+    message.put_u32(request.encoded_len().try_into().unwrap());
+    request.encode_raw(&mut message);
+    let opened = (0..count).map(async |_| {
+        let (line, grpc) = (
+            "POST /quorate.registry.v1.Keys/WatchKeys",
+            ("content-type", "application/grpc"),
+        );
+        let response = api
+            .begin(line, &[grpc], stalled(Some(Bytes::from(message.clone()))))
+            .await;
+        let mut body = response?.into_body();
+        read(&mut body, 1).await;
+        hyper::Result::Ok(body)
+    });
+    try_join_all(opened).await.unwrap()
+}
+
+/// Reads at least `len` bytes.
+async fn read(body: &mut Incoming, mut len: usize) {
+    while len > 0 {
+        let frame = timeout(SETTLED_WITHIN, body.frame()).await.expect("a message arrives");
+        len = len.saturating_sub(frame.unwrap().unwrap().into_data().unwrap().len());
+    }
+}
+
+async fn put(api: &Connection, key: &str, value: String) {
+    api.call((format!("PUT /v1/keys/{key}?raw"), json!(value))).await;
+}
+
+fn peak_mib(site: &Site) -> u64 {
+    peak_resident(&site.cluster)[0] >> 10
+}
+
+#[tokio::test]
+async fn unread_long_messages_take_limited_memory_and_refuse_no_response() {
+    let site = Site::start(ProcessEnvironment::default(), "a").await;
+    let neighbour = Connection::open(site.client_port(), &create_token(&site.admin, "b").await).await;
+    let (writer, before) = (site.native().await, peak_mib(&site));
+    put(&writer, "a/large", "x".repeat(LARGE_LEN)).await;
+    let mut unread = Vec::new();
+    for _ in 0..3 {
+        let api = site.native().await;
+        unread.push((watch(&api, "a/", STREAMS).await, api));
+    }
+
+    put(&neighbour, "b/large", "x".repeat(LARGE_LEN)).await;
+    let (status, text) = neighbour.send("GET /v1/keys/b/large?raw", String::new()).await;
+    assert_eq!(status, 200, "{text}");
+    read(&mut watch(&neighbour, "b/", 1).await[0], LARGE_LEN * 9 / 10).await;
+    let grown = peak_mib(&site) - before;
+    assert!(grown < 220, "{grown} MiB for messages of 358 MiB");
+
+    // The last stream has waited for memory, and continues.
+    let (mut streams, _api) = unread.pop().unwrap();
+    let mut last = streams.pop().unwrap();
+    drop((unread, streams));
+    read(&mut last, LARGE_LEN * 9 / 10).await;
+}
+
+#[tokio::test]
+async fn short_messages_do_not_pile_up_at_a_frozen_client() {
+    let site = Site::start(ProcessEnvironment::default(), "a").await;
+    let writer = site.native().await;
+    let (api, freeze) = Connection::open_freezable(site.client_port(), &site.token).await;
+    let _unread = watch(&api, "a/", STREAMS).await;
+    let mut healthy = watch(&writer, "a/", 1).await;
+    freeze.send(()).unwrap();
+    let before = peak_mib(&site);
+    for number in 0..40 {
+        put(&writer, "a/key", format!("{number:010000}")).await;
+        read(&mut healthy[0], 5_000).await;
+    }
+    let grown = peak_mib(&site) - before;
+    assert!(grown < 40, "{grown} MiB for messages of 95 MiB");
+}
+
+#[tokio::test]
+#[ignore = "long: teams"]
+async fn frozen_client_with_a_full_socket_loses_its_connection() {
+    let site = Site::start(ProcessEnvironment::default(), "a").await;
+    let (api, freeze) = Connection::open_freezable(site.client_port(), &site.token).await;
+    let _unread = watch(&api, "a/", 50).await;
+    freeze.send(()).unwrap();
+    put(&site.native().await, "a/large", "x".repeat(LARGE_LEN)).await;
+    // The remote address of the team, 127.0.0.66, in the table of the kernel, and the state "established".
+    let is_open = || {
+        let IpAddr::V4(ip) = site.client_port().ip() else {
+            unreachable!()
+        };
+        let ends = format!(
+            "{:08X}:{:04X} 4200007F:",
+            u32::from_le_bytes(ip.octets()),
+            site.client_port().port()
+        );
+        let sockets = fs::read_to_string("/proc/net/tcp").unwrap();
+        sockets
+            .lines()
+            .any(|line| line.contains(&ends) && line.contains(" 01 "))
+    };
+    assert!(is_open());
+    eventually(
+        Duration::from_secs(90),
+        "the member closes the connection",
+        async || ensure(!is_open(), "it is open"),
+    )
+    .await;
+}
