@@ -47,6 +47,9 @@ pub(crate) const CLIENTS_STEP: u32 = 100;
 
 const INSTANCES_PER_SERVICE: u32 = 20;
 
+/// Longest phase without clients. It includes several periods of all regular messages between members.
+const IDLE_MAX: Duration = Duration::from_secs(10);
+
 /// Longest wait for all clients to become current.
 const CURRENT_WITHIN: Duration = Duration::from_secs(180);
 
@@ -176,6 +179,7 @@ async fn run<P: Protocol>(
     };
     let phases: &[Phase] = match learners {
         None => &[
+            Phase::Idle,
             Phase::Start,
             Phase::Steady,
             Phase::Deployment,
@@ -258,7 +262,8 @@ impl Fleet {
     async fn run<P: Protocol>(&mut self, phase: Phase, time: Duration) -> Result<Instant, Error> {
         let began = Instant::now();
         match phase {
-            Phase::Idle | Phase::Steady => sleep(time).await,
+            Phase::Idle => sleep(time.min(IDLE_MAX)).await,
+            Phase::Steady => sleep(time).await,
             Phase::Start => {
                 for number in 1..=self.size {
                     sleep_until(began + time * number / self.size).await;

@@ -263,7 +263,13 @@ async fn fleet_becomes_current_after_a_deployment_a_hanging_leader_and_a_restart
         let details = details_of(peer, &directory, &["--stages=fleet", "--members=5"]).await;
         assert_eq!(details["deployment-changes"], 2.0, "{peer}: {details}");
         assert_eq!(details["deployment-lapses"], 0.0, "{peer}: {details}");
-        for name in ["start-cpu", "steady-memory", "hang-retries", "restart-current"] {
+        for name in [
+            "idle-cpu",
+            "start-cpu",
+            "steady-memory",
+            "hang-retries",
+            "restart-current",
+        ] {
             assert!(figure(&details[name]) > 0.0, "{peer}, {name}: {details}");
         }
         assert!(figure(&details["restart-retries"]) >= 100.0, "{peer}: {details}");
