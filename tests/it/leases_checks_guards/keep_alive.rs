@@ -222,3 +222,25 @@ async fn command_renews_its_registration_until_sigterm() {
     assert_eq!(available_count(&client).await, 0);
     assert_eq!(client.list_leases(false).await.unwrap().value, []);
 }
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn command_keeps_one_connection() {
+    let cluster = Cluster::start(1).await;
+    let address = cluster.member(1).addresses().client;
+    let line = format!("register web --id=a --address=10.0.0.1 --port=80 --keep-alive --ttl=3s --endpoints={address}");
+    let command = Process::start(cluster.files(), "holder", line.split(' '));
+    // The first checks could run before the command has made all its requests.
+    let mut alone_since = tokio::time::Instant::now();
+    eventually(Duration::from_secs(40), "one connection remains", async || {
+        let sockets = std::process::Command::new("ss").arg("-Htnp").output().unwrap().stdout;
+        let count = String::from_utf8_lossy(&sockets)
+            .matches(&format!("pid={},", command.id()))
+            .count();
+        if count != 1 {
+            alone_since = tokio::time::Instant::now();
+        }
+        ensure(alone_since.elapsed() > Duration::from_secs(3), count)
+    })
+    .await;
+}

@@ -19,7 +19,7 @@ use quorate_tests::SETTLED_WITHIN;
 use serde_json::Value;
 use tokio::{
     io::copy_bidirectional,
-    net::{TcpListener, TcpSocket, TcpStream},
+    net::{TcpSocket, TcpStream},
     sync::oneshot,
     task::JoinSet,
     time::timeout,
@@ -87,7 +87,9 @@ impl Connection {
     /// A connection with large windows, like those of gRPC libraries. After a message to the sender, the connection reads
     /// nothing from its socket, like a stopped process.
     pub(super) async fn open_freezable(address: SocketAddr, token: &str) -> (Self, oneshot::Sender<()>) {
-        let listener = TcpListener::bind((address.ip(), 0)).await.unwrap();
+        let relay = TcpSocket::new_v4().unwrap();
+        relay.bind((address.ip(), 0).into()).unwrap();
+        let listener = relay.listen(1).unwrap();
         let socket = connect(listener.local_addr().unwrap()).await;
         let (mut near, mut far) = (listener.accept().await.unwrap().0, connect(address).await);
         let (freeze, frozen) = oneshot::channel();

@@ -95,6 +95,11 @@ async fn keep_registered(context: &Context, args: &RegisterArgs) -> Result<(), F
             lease,
         ))?;
     }
+    // Only the client of the registration closes its idle connections.
+    let context = &Context {
+        client,
+        ..context.clone()
+    };
     let reports = async {
         let (failure, ()) = tokio::join!(
             report_until_lost(&registration),

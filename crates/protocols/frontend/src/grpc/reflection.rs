@@ -20,13 +20,13 @@ use super::health;
 /// Adds both versions of the reflection service. Their streams end when `stopping` is cancelled.
 pub(super) fn add(router: Router, request_len_max: usize, stopping: &CancellationToken) -> Router {
     // Few members ever get a request, and the services need 1 MiB.
-    let routes = Arc::new(LazyLock::new(move || routes(request_len_max)));
+    let services = Arc::new(LazyLock::new(move || routes(request_len_max)));
     let stopping = stopping.clone();
     let service = service_fn(move |request: Request| {
         // The service ends a response stream only with its request stream, which a client may keep open for ever.
         let stopped = stopping.clone().cancelled_owned();
         let request = request.map(|body| Body::new(StreamBody::new(BodyStream::new(body).take_until(stopped))));
-        Routes::clone(&routes).oneshot(request)
+        Routes::clone(&services).oneshot(request)
     });
     let path = |name| format!("/{name}/{{*method}}");
     router
