@@ -52,8 +52,17 @@ const REPLICATE: &str = "/quorate.peer.v1.Renewals/Replicate";
 /// Interval at which a blocked request checks whether to continue.
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Methods that receive a stream of messages.
-const STREAMS: [&str; 2] = ["Append", "InstallSnapshot"];
+/// Methods that receive a stream of messages. A missing method would hang, because the relay would wait for the end of
+/// its request.
+const STREAMS: [&str; 7] = [
+    "Append",
+    "InstallSnapshot",
+    "Ping",
+    "ProposeEach",
+    "KeepAlive",
+    "Watch",
+    "WatchKeys",
+];
 
 type Body = UnsyncBoxBody<Bytes, hyper::Error>;
 

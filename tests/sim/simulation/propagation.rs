@@ -62,7 +62,8 @@ impl Simulation<'_> {
         let result = Arc::clone(&outcome);
         self.sim.client("drainer", async move {
             control.set_stay_connected(true);
-            while drain.register().await.is_err() {
+            while let Err(status) = drain.register().await {
+                tracing::info!(%status, "the instance for the drain is not registered");
                 sleep(DETECTION_TIME).await;
             }
             sleep(DELIVERY_TIME).await;
