@@ -26,7 +26,7 @@ use crate::{
 /// the JVM compiles its hot paths. Calls also warm up for a moment before each window.
 const WARM_UP: Duration = Duration::from_secs(5);
 
-/// Shorter windows are trials, which need no discarded window.
+/// Shorter windows are trials, which need neither a discarded window nor idle servers.
 const WARM_UP_FROM: Duration = Duration::from_secs(2);
 
 /// Interval between the changes that watchers receive.
@@ -82,7 +82,7 @@ async fn run_shared(
         }
         let measured = measure(plan, stage, cluster, plan.window, &mut None).await?;
         record(Window::new(plan, stage, cluster, run, measured))?;
-        if !cluster.wait_until_idle().await? {
+        if plan.window >= WARM_UP_FROM && !cluster.wait_until_idle().await? {
             progress(format!("{} is still busy, and slows the next window down", peer.name()));
         }
     }
