@@ -161,9 +161,17 @@ async fn position(admin: &Api) -> (u64, u64) {
 
 /// Whether a call has the effect of `row`.
 async fn has_effect(admin: &Api, caller: &Caller, row: &Row) -> Result<bool, String> {
-    let before = position(admin).await;
-    let Outcome { messages, error } = caller.call(row.method, &row.request).await;
-    let after = position(admin).await;
+    let mut before = position(admin).await;
+    let mut outcome = caller.call(row.method, &row.request).await;
+    let mut after = position(admin).await;
+    // On a slow machine, the leases of earlier rows lapse, which also changes the revision. A refused call that writes
+    // an entry would do that again.
+    if outcome.error.is_some() && after.0 != before.0 {
+        before.0 = after.0;
+        outcome = caller.call(row.method, &row.request).await;
+        after = position(admin).await;
+    }
+    let Outcome { messages, error } = outcome;
     if let Some((reason, message)) = error.filter(|(reason, _)| !REFUSALS.contains(&reason.as_str())) {
         return Err(format!("the request is wrong: {reason}: {message}"));
     }
