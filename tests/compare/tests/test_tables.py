@@ -56,6 +56,13 @@ class Rewrite(unittest.TestCase):
         cells = "200 | 100 | 2.00 of etcd (0.50 to 3.00) | 100 µs against 400 µs | 0.25 of etcd (0.25 to 0.25)"
         self.assertEqual(table.splitlines()[-1], f"| put | {cells} |")
 
+    def test_peer_without_a_server_has_no_columns_for_cpu(self) -> None:
+        rows = [bench.Row("a", "write", "", ("disk",))]
+        results = results_of(rows)
+        results.add("a, cpu", "quorate", 100)
+        last = bench.render_table(rows, results).splitlines()[-1]
+        self.assertEqual(last, "| write | 1,234 | 2,469 | 0.50 of `disk` (one round) |")
+
     def test_lapse_in_a_single_round_is_reported(self) -> None:
         results = results_of(bench.FLEET)
         results.figures["fleet, start-retries"] = {"quorate": [0, 0, 0], "etcd": [0, 9, 0]}
