@@ -21,7 +21,7 @@ use self::{
     cluster::{access_rows, cluster_rows, governance_rows, operator_rows, timeline_rows},
     interface::{Caller, Interface, Outcome},
     keys::{key_rows, lock_rows},
-    mirrors::mirror_rows,
+    mirrors::{mirror_rows, renew_copies},
     objects::{Objects, prepare},
     registry::{lease_rows, registry_rows},
 };
@@ -161,17 +161,9 @@ async fn position(admin: &Api) -> (u64, u64) {
 
 /// Whether a call has the effect of `row`.
 async fn has_effect(admin: &Api, caller: &Caller, row: &Row) -> Result<bool, String> {
-    let mut before = position(admin).await;
-    let mut outcome = caller.call(row.method, &row.request).await;
-    let mut after = position(admin).await;
-    // On a slow machine, the leases of earlier rows lapse, which also changes the revision. A refused call that writes
-    // an entry would do that again.
-    if outcome.error.is_some() && after.0 != before.0 {
-        before.0 = after.0;
-        outcome = caller.call(row.method, &row.request).await;
-        after = position(admin).await;
-    }
-    let Outcome { messages, error } = outcome;
+    let before = position(admin).await;
+    let Outcome { messages, error } = caller.call(row.method, &row.request).await;
+    let after = position(admin).await;
     if let Some((reason, message)) = error.filter(|(reason, _)| !REFUSALS.contains(&reason.as_str())) {
         return Err(format!("the request is wrong: {reason}: {message}"));
     }
@@ -236,6 +228,7 @@ async fn check_all_methods(interface: Interface) {
     rows.retain(|row| interface.has(row.method));
     for row in &rows {
         set_role(&admin, "right", row.rules).await;
+        renew_copies(&admin).await;
         for ((caller, name), expected) in callers.iter().zip(CALLERS).zip(row.expected.chars()) {
             match has_effect(&admin, caller, row).await {
                 Ok(effect) if effect == (expected == 'x') => {}

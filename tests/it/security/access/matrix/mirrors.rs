@@ -3,10 +3,28 @@
 use quorate_proto::{cluster as cl, registry as reg};
 
 use super::{Effect, Row, SERVICE, responds, row, shows};
+use crate::grpc_api::wire::Api;
+
+const RENEW: &str = "cluster.v1.Mirrors/RenewCopies";
+
+/// Copies have a short TTL. Their lapse would change the revision, which would look like the effect of a call.
+pub(super) async fn renew_copies(admin: &Api) {
+    let _: cl::RenewCopiesResponse = admin.ask(RENEW, &renewal()).await.unwrap();
+}
+
+fn origin() -> String {
+    "east".to_owned()
+}
+
+fn renewal() -> cl::RenewCopiesRequest {
+    cl::RenewCopiesRequest {
+        origin: origin(),
+        ..cl::RenewCopiesRequest::default()
+    }
+}
 
 pub(super) fn mirror_rows() -> Vec<Row> {
     let mirror: &[_] = &["mirror east default/payments"];
-    let origin = || "east".to_owned();
     let properties = cl::copy_change::Properties {
         endpoints: vec![reg::Endpoint {
             address: "10.9.0.1".to_owned(),
@@ -27,10 +45,6 @@ pub(super) fn mirror_rows() -> Vec<Row> {
     let list = cl::ListCopiesRequest {
         origin: origin(),
         ..cl::ListCopiesRequest::default()
-    };
-    let renew = cl::RenewCopiesRequest {
-        origin: origin(),
-        ..cl::RenewCopiesRequest::default()
     };
     let wait = cl::AwaitCopiesRequest {
         origin: origin(),
@@ -60,7 +74,7 @@ pub(super) fn mirror_rows() -> Vec<Row> {
             shows("east.one"),
             list,
         ),
-        row("cluster.v1.Mirrors/RenewCopies", mirror, ".......x", responds(), renew),
+        row(RENEW, mirror, ".......x", responds(), renewal()),
         row("cluster.v1.Mirrors/ClaimOrigin", mirror, ".......x", responds(), claim),
         row("cluster.v1.Mirrors/AwaitCopies", mirror, ".......x", responds(), wait),
         row(

@@ -186,6 +186,7 @@ pub(super) fn lease_rows(objects: &Objects) -> Vec<Row> {
             reg::GrantLeaseRequest {
                 owner: "anyone".to_owned(),
                 incarnation: 1,
+                ttl_ms: 86_400_000,
                 ..reg::GrantLeaseRequest::default()
             },
         ),
