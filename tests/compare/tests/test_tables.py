@@ -97,6 +97,10 @@ class Rewrite(unittest.TestCase):
         replaced = bench.replace_part("a <!-- begin x -->old<!-- end x --> b", "x", "new")
         self.assertEqual(replaced, "a <!-- begin x -->\n\nnew\n\n<!-- end x --> b")
 
+    def test_puts_of_the_consul_api_have_no_longer_window(self):
+        page = bench.rewrite(PAGE, SETUP, 10, measured("consul-keys"))
+        self.assertIn("\nOne run; windows of 10 s; 7 CPUs;", page)
+
     def test_tables_of_another_run_keep_their_own_setup(self):
         full = bench.rewrite(PAGE, SETUP, 10, measured(*bench.TABLES))
         results = bench.Results({"memory-keys-500000": {"quorate": [1, 2], "etcd": [3, 4]}}, {"etcd": "9.9.9"})
