@@ -6,3 +6,4 @@ mod grpc_program;
 mod hanging_leader;
 mod python_client;
 mod sdk;
+mod slow_network;

@@ -26,6 +26,7 @@ use crate::{Error, WatchPosition, rpc::RpcClient};
 
 pub(crate) mod abort_on_drop;
 mod entry;
+pub(crate) mod partial_message;
 mod queue;
 mod resume_state;
 mod stream;

@@ -14,8 +14,12 @@ use tokio::{
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status, Streaming};
+use tower::ServiceExt as _;
 
-use super::abort_on_drop::{self, AbortGuard};
+use super::{
+    abort_on_drop::{self, AbortGuard},
+    partial_message::PartialMessage,
+};
 use crate::{
     ClusterResponse,
     rpc::{MemberChannel, MemberService, OpenError, RESPONSE_LEN_MAX, RpcClient},
@@ -42,6 +46,7 @@ pub(super) struct SubscriptionStream {
     replacements: watch::Receiver<()>,
     requests: mpsc::Sender<pb::WatchRequest>,
     responses: Streaming<pb::WatchResponse>,
+    pub(super) partial: PartialMessage,
     opened_at: Instant,
     /// When to move the watches to another random member.
     rebalance_at: Instant,
@@ -61,7 +66,8 @@ impl SubscriptionStream {
         first: &[WatchMessage],
         max_wait: Duration,
     ) -> Result<Self, OpenError> {
-        let open = |channel: MemberService| async move { open_with(channel, first).await };
+        let partial = PartialMessage::default();
+        let open = |channel| open_with(channel, first, &partial);
         let (abort_guard, requests, responses) = rpc.open_stream(&member, open, max_wait).await?;
         Ok(Self {
             abort_guard,
@@ -69,6 +75,7 @@ impl SubscriptionStream {
             member,
             requests,
             responses,
+            partial,
             opened_at: Instant::now(),
             rebalance_at: random_rebalance_time(rpc),
             is_opened: false,
@@ -105,7 +112,7 @@ impl SubscriptionStream {
     pub(super) async fn next(&mut self) -> Result<Option<pb::WatchResponse>, Status> {
         tokio::select! {
             biased;
-            received = self.responses.message() => received,
+            received = self.responses.message() => received.inspect(|_| self.partial.complete()),
             _ = self.replacements.changed() => Err(Status::unavailable("the member does not respond")),
         }
     }
@@ -133,15 +140,19 @@ fn random_rebalance_time(rpc: &RpcClient) -> Instant {
 type Opened = (AbortGuard, mpsc::Sender<pb::WatchRequest>, Streaming<pb::WatchResponse>);
 
 /// Queues the first messages before it opens the stream, so that the member gets all subscriptions at once.
-async fn open_with(channel: MemberService, first: &[WatchMessage]) -> Result<Response<Opened>, Status> {
+async fn open_with(
+    channel: MemberService,
+    first: &[WatchMessage],
+    partial: &PartialMessage,
+) -> Result<Response<Opened>, Status> {
     let (abort_guard, aborted) = oneshot::channel();
     let (requests, waiting) = mpsc::channel(WAITING_MAX);
     for message in first {
         let sent = requests.try_send(message.clone().into());
         debug_assert!(sent.is_ok(), "the first messages did not fit the queue");
     }
-    let mut client =
-        WatchesClient::new(abort_on_drop::service(channel, aborted)).max_decoding_message_size(RESPONSE_LEN_MAX);
+    let service = abort_on_drop::service(channel, aborted).map_response(partial.observer());
+    let mut client = WatchesClient::new(service).max_decoding_message_size(RESPONSE_LEN_MAX);
     let opened = client.watch(ReceiverStream::new(waiting)).await?;
     Ok(opened.map(|responses| (abort_guard, requests, responses)))
 }

@@ -285,6 +285,13 @@ impl Task {
     }
 
     fn check_silence(&mut self) {
+        if self
+            .stream
+            .as_ref()
+            .is_some_and(|stream| stream.partial.take_progress())
+        {
+            self.reset_silence();
+        }
         let (now, silence) = (Instant::now(), self.silence());
         let on_the_stream = self.entries.values().filter(|entry| entry.subscription.is_some());
         let deadline = on_the_stream.map(|entry| entry.silence_deadline(silence)).min();

@@ -12,12 +12,14 @@ use tokio::{
 };
 use tokio_stream::{StreamExt as _, wrappers::WatchStream};
 use tonic::{Status, Streaming};
+use tower::ServiceExt as _;
 
 use crate::{
     rpc::{MemberChannel, OpenError, RESPONSE_LEN_MAX, RpcClient},
     watch_multiplexer::{
         CLOSE_TIMEOUT, OPEN_TIMEOUT,
         abort_on_drop::{self, AbortGuard},
+        partial_message::PartialMessage,
     },
 };
 
@@ -29,6 +31,7 @@ pub(super) struct KeyStream {
     /// Only the latest acknowledgement is sent.
     acknowledged: watch::Sender<u64>,
     responses: Streaming<pb::WatchKeysResponse>,
+    pub(super) partial: PartialMessage,
     replacements: watch::Receiver<()>,
 }
 
@@ -39,13 +42,15 @@ impl KeyStream {
             let (acknowledged, revisions) = watch::channel(0);
             let acknowledgements = WatchStream::from_changes(revisions).map(Request::Acknowledge);
             let requests = tokio_stream::once(Request::Start(start.clone())).chain(acknowledgements);
-            let service = abort_on_drop::service(channel, aborted);
+            let partial = PartialMessage::default();
+            let service = abort_on_drop::service(channel, aborted).map_response(partial.observer());
             let mut client = KeysClient::new(service).max_decoding_message_size(RESPONSE_LEN_MAX);
             let opened = client.watch_keys(requests.map(message)).await?;
             Ok(opened.map(|responses| Self {
                 abort_guard,
                 acknowledged,
                 responses,
+                partial,
                 replacements: member.replacements(),
             }))
         };
@@ -61,7 +66,7 @@ impl KeyStream {
     pub(super) async fn next(&mut self) -> Result<Option<pb::WatchKeysResponse>, Status> {
         tokio::select! {
             biased;
-            received = self.responses.message() => received,
+            received = self.responses.message() => received.inspect(|_| self.partial.complete()),
             _ = self.replacements.changed() => Err(Status::unavailable("the member does not respond")),
         }
     }

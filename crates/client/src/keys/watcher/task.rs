@@ -179,7 +179,13 @@ impl Task {
                     continue;
                 }
                 received = stream.next() => received.map_err(|status| self.stream_error(&status))?,
-                () = sleep_until(silent_at) => return Err(unavailable("the member does not respond")),
+                () = sleep_until(silent_at) => {
+                    if !stream.partial.take_progress() {
+                        return Err(unavailable("the member does not respond"));
+                    }
+                    silent_at = Instant::now() + self.silence_max;
+                    continue;
+                }
             };
             let message = received.ok_or_else(|| unavailable("the member ended the stream"))?;
             silent_at = Instant::now() + self.silence_max;
