@@ -33,8 +33,8 @@ const OTHER_SAMPLES: usize = 300;
 /// responses, the test would show nothing.
 const BEHIND_SAMPLES: usize = 50;
 
-/// How often a member is paused.
-const PAUSES: usize = 30;
+/// How often a member is paused. An optimized member catches up so quickly that a pause gives only one or two such responses.
+const PAUSES: usize = 60;
 
 /// The requested bounds. The tighter ones need a confirmation for each read, which takes longer while members hang.
 const TIGHT_MS: [u64; 2] = [20, 110];
