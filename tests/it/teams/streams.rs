@@ -94,6 +94,21 @@ async fn unread_long_messages_take_limited_memory_and_refuse_no_response() {
 }
 
 #[tokio::test]
+async fn long_message_does_not_wait_for_the_timeout_of_unread_streams() {
+    let site = Site::start(ProcessEnvironment::default(), "a").await;
+    let (paused, frozen, healthy) = (site.native().await, site.native().await, site.native().await);
+    put(&healthy, "a/large", "x".repeat(LARGE_LEN)).await;
+    let mut oldest = watch(&paused, "a/", 1).await;
+    let _unread = watch(&frozen, "a/", STREAMS).await;
+
+    for _ in 0..3 {
+        read(&mut watch(&healthy, "a/", 1).await[0], LARGE_LEN * 9 / 10).await;
+    }
+    // The timeout would have reset this stream first.
+    read(&mut oldest[0], LARGE_LEN * 9 / 10).await;
+}
+
+#[tokio::test]
 async fn short_messages_do_not_pile_up_at_a_frozen_client() {
     let site = Site::start(ProcessEnvironment::default(), "a").await;
     let writer = site.native().await;

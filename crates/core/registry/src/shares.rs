@@ -110,6 +110,11 @@ impl Shares {
         })
     }
 
+    /// The part of the limit that `caller` uses.
+    pub fn used_by(&self, caller: CallerKey) -> usize {
+        self.usage().by_caller.get(&caller).copied().unwrap_or_default()
+    }
+
     fn usage(&self) -> MutexGuard<'_, Usage> {
         self.usage.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -19,7 +19,7 @@ use tokio::{sync::oneshot, task::yield_now, time::Instant};
 use tracing::{Instrument as _, Span};
 
 use crate::{
-    BodyMemory, Error, Failure, Operation, ReadBody, RequestBody, Requirement, UnreadResponses, Worker,
+    BodyMemory, Error, Failure, Operation, ReadBody, Recipient, RequestBody, Requirement, UnreadResponses, Worker,
     bodies::DECODED_SMALL_LEN_MAX, deadline::Deadline, gateway::Shared, request_metrics::RequestMetrics,
     turns::Account,
 };
@@ -115,6 +115,14 @@ impl Call {
     /// The address of the client, also behind a trusted proxy.
     pub fn address(&self) -> Option<SocketAddr> {
         self.0.address
+    }
+
+    /// The client that has to read the response.
+    pub fn recipient(&self) -> Recipient {
+        Recipient {
+            caller: self.caller(),
+            address: self.address(),
+        }
     }
 
     /// Runs the handler of the request in the turns of its caller and until its deadline, and counts the result.
@@ -262,25 +270,29 @@ impl Call {
     /// The body of a response. A long one counts towards the limit of unread responses until the client has read it.
     pub fn respond(&self, content: impl Into<Bytes>) -> Result<Body, Error> {
         let unread = self.unread_responses();
-        unread.body(self.caller(), content.into(), Bytes::new(), false)
+        unread.body(self.recipient(), content.into(), Bytes::new(), false)
     }
 
     /// The same with content from [`UnreadResponses::share`].
     pub fn respond_shared(&self, content: Bytes) -> Result<Body, Error> {
         self.unread_responses()
-            .body(self.caller(), Bytes::new(), content, false)
+            .body(self.recipient(), Bytes::new(), content, false)
     }
 
     /// The same for a message of a stream, which has one at a time.
     #[expect(clippy::missing_panics_doc, reason = "messages of streams are never refused")]
     pub fn stream_message(&self, content: Bytes) -> Body {
-        let body = self.unread_responses().body(self.caller(), content, Bytes::new(), true);
+        let body = self
+            .unread_responses()
+            .body(self.recipient(), content, Bytes::new(), true);
         body.expect("messages of streams are never refused")
     }
 
-    /// Waits until a stream may encode a message of `len` bytes. Fails if the caller's other streams stay unread.
+    /// Waits until a stream may encode a message of `len` bytes. Fails if no memory becomes free.
     pub async fn wait_for_stream_memory(&self, len: usize) -> Result<(), Error> {
-        self.unread_responses().wait_for_stream_memory(self.caller(), len).await
+        self.unread_responses()
+            .wait_for_stream_memory(self.recipient(), len)
+            .await
     }
 
     fn held(&self) -> MutexGuard<'_, Held> {

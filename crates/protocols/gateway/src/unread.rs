@@ -2,13 +2,13 @@
 //!
 //! HTTP/2 allows a client to send requests and read nothing of the responses. This module passes a long response to the
 //! connection piece by piece. If the client does not read a piece, the rest is dropped.
-//!
-//! Messages of streams have a limit of their own, because one change can cause thousands of them. Beyond that limit, a
-//! long message waits before it is encoded, and is not refused.
+
+mod stream_memory;
 
 use std::{
     collections::BTreeMap,
     mem,
+    net::SocketAddr,
     pin::Pin,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError, Weak,
@@ -25,6 +25,7 @@ use quorate_registry::{CallerKey, CallerLimit, LimitReached, LimitReports, Share
 use tokio::time::{Instant, sleep};
 
 use crate::{Error, Reason};
+use stream_memory::{StreamMemory, StreamShare};
 
 /// The length of the first piece, and of responses that are not split: one HTTP/2 frame, the usual cost of a stream. It
 /// is one byte less, so that the flow-control window of a client never ends with a piece: a stream that waits for its
@@ -41,15 +42,14 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 /// No request has more time for its response.
 const IDLE_SWEEPS_MAX: u32 = 3;
 
-/// Shorter messages of streams never wait, so that changes and progress markers pass a caller's unread messages.
-const WAITING_LEN_MIN: usize = 32 << 10;
-
-/// The longest wait of a message for memory. By then, the messages that were unread at its start are dropped.
-const WAIT_MAX: Duration = SWEEP_INTERVAL.saturating_mul(IDLE_SWEEPS_MAX + 1);
-
-/// The pauses of a waiting message, which grow with its wait. Waking all of them for each sent message would cost more.
-const PAUSE_MIN: Duration = Duration::from_millis(10);
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// The client that has to read a response.
+#[derive(Debug, Clone, Copy)]
+pub struct Recipient {
+    /// The caller to which limits apply.
+    pub caller: CallerKey,
+    /// Distinguishes the connections of the caller.
+    pub address: Option<SocketAddr>,
+}
 
 /// The unread responses of a member.
 #[derive(Debug)]
@@ -60,7 +60,7 @@ pub struct UnreadResponses {
     /// Divides the limit of responses between callers.
     shares: Arc<Shares>,
     /// The same for messages of streams.
-    stream_shares: Arc<Shares>,
+    streams: Arc<StreamMemory>,
     /// Locked only for responses in several pieces.
     responses: Mutex<Responses>,
 }
@@ -97,6 +97,8 @@ pub struct Unread {
 struct UnreadResponse {
     /// Messages of a stream may wait for a long time. They are dropped only when memory is short.
     is_stream: bool,
+    recipient: Recipient,
+    began: Instant,
     state: Mutex<State>,
 }
 
@@ -107,6 +109,8 @@ struct State {
     piece_len: usize,
     /// Whether the connection is still sending the last piece.
     is_piece_out: bool,
+    /// When the connection last finished a piece.
+    read_at: Instant,
     idle_sweeps: u32,
     waker: Option<Waker>,
 }
@@ -115,8 +119,10 @@ struct State {
 struct Rest {
     bytes: Chain<Bytes, Bytes>,
     _reservation: Reservation,
-    /// Absent for a message of a stream beyond the share of its caller.
+    /// Absent for a message of a stream.
     _share: Option<Share>,
+    /// Only for a message of a stream within the share of its caller.
+    stream_share: Option<StreamShare>,
 }
 
 /// A copy of a part of a response. A slice would retain the whole response in memory. The connection drops it after
@@ -136,7 +142,7 @@ impl UnreadResponses {
             len_max,
             len: Arc::default(),
             shares: shares(Arc::clone(&reports)),
-            stream_shares: shares(reports),
+            streams: Arc::new(StreamMemory::new(shares(reports))),
             responses: Mutex::default(),
         }
     }
@@ -157,56 +163,38 @@ impl UnreadResponses {
         }))
     }
 
-    /// Waits until a stream of `caller` may encode a message of `len` bytes. The message counts from [`Self::hold`] on.
-    pub async fn wait_for_stream_memory(&self, caller: CallerKey, len: usize) -> Result<(), Error> {
-        if len < WAITING_LEN_MIN {
-            return Ok(());
-        }
-        // Room for the shorter messages that share its buffer, or for its translation to JSON.
-        let (len, began) = (2 * len, Instant::now());
-        while began.elapsed() < WAIT_MAX {
-            if self.stream_shares.acquire_unreported(caller, len).is_ok() {
-                return Ok(());
-            }
-            // Boxed, so that other streams do not have the memory of a timer.
-            Box::pin(sleep((began.elapsed() / 4).clamp(PAUSE_MIN, PAUSE_MAX))).await;
-        }
-        self.stream_shares.acquire(caller, len).map(drop).map_err(|reached| {
-            let advice = "close the streams that are not read, or use another member";
-            Error::new(
-                Reason::Overloaded,
-                format!("this member has reached its limit of {reached}: {advice}"),
-            )
-        })
-    }
-
-    /// Registers a response to `caller`, which consists of its own bytes and of bytes from [`Self::share`]. Fails if
+    /// Registers a response, which consists of its own bytes and of bytes from [`Self::share`]. Fails if
     /// the limit is reached, except for messages of streams: see [`Self::wait_for_stream_memory`].
     pub fn hold(
         self: &Arc<Self>,
-        caller: CallerKey,
+        recipient: Recipient,
         own: Bytes,
         shared: Bytes,
         is_stream: bool,
     ) -> Result<Unread, Error> {
-        let share = if is_stream {
-            self.stream_shares.acquire_unreported(caller, own.len()).ok()
+        let (share, stream_share) = if is_stream {
+            (None, self.streams.acquire(recipient, own.len()))
         } else {
-            let share = self.shares.acquire(caller, own.len());
-            Some(share.map_err(|reached| self.refused(reached))?)
+            let share = self.shares.acquire(recipient.caller, own.len());
+            (Some(share.map_err(|reached| self.refused(reached))?), None)
         };
         let reservation = Reservation::new(own.len(), &self.len);
         let rest = Rest {
             bytes: own.chain(shared),
             _reservation: reservation,
             _share: share,
+            stream_share,
         };
+        let began = Instant::now();
         let response = Arc::new(UnreadResponse {
             is_stream,
+            recipient,
+            began,
             state: Mutex::new(State {
                 rest: Some(rest),
                 piece_len: PIECE_LEN_MIN,
                 is_piece_out: false,
+                read_at: began,
                 idle_sweeps: 0,
                 waker: None,
             }),
@@ -226,7 +214,7 @@ impl UnreadResponses {
     /// The body of an HTTP response with the same content as in [`Self::hold`]. A short one is not registered.
     pub(crate) fn body(
         self: &Arc<Self>,
-        caller: CallerKey,
+        recipient: Recipient,
         own: Bytes,
         shared: Bytes,
         is_stream: bool,
@@ -234,7 +222,7 @@ impl UnreadResponses {
         match (own.len(), shared.len()) {
             (..=PIECE_LEN_MIN, 0) => Ok(own.into()),
             (0, ..=PIECE_LEN_MIN) => Ok(shared.into()),
-            _ => self.hold(caller, own, shared, is_stream).map(Body::new),
+            _ => self.hold(recipient, own, shared, is_stream).map(Body::new),
         }
     }
 
@@ -249,10 +237,13 @@ impl UnreadResponses {
     /// Drops the responses of which the client has read nothing since several calls.
     pub fn sweep(&self) {
         let is_short = self.len.load(Ordering::Relaxed) > self.len_max / 2;
-        let responses: Vec<_> = self.responses().by_number.values().filter_map(Weak::upgrade).collect();
-        for response in responses {
+        for response in self.oldest_first() {
             response.sweep(is_short);
         }
+    }
+
+    fn oldest_first(&self) -> Vec<Arc<UnreadResponse>> {
+        self.responses().by_number.values().filter_map(Weak::upgrade).collect()
     }
 
     fn refused(&self, reached: LimitReached) -> Error {
@@ -377,6 +368,13 @@ impl UnreadResponse {
         if state.idle_sweeps < IDLE_SWEEPS_MAX || self.is_stream && !is_short {
             return;
         }
+        drop(state);
+        self.discard();
+    }
+
+    /// Frees the rest of the response, and resets its stream.
+    fn discard(&self) {
+        let mut state = self.state();
         let (rest, waker) = (state.rest.take(), state.waker.take());
         drop(state);
         drop(rest);
@@ -402,6 +400,7 @@ impl Drop for Piece {
     fn drop(&mut self) {
         let mut state = self.response.state();
         state.is_piece_out = false;
+        state.read_at = Instant::now();
         state.idle_sweeps = 0;
         let waker = mem::take(&mut state.waker);
         drop(state);

@@ -16,9 +16,9 @@ use http::{
 };
 use http_body_util::StreamBody;
 use hyper::body::{Body as HttpBody, Frame};
-use quorate_gateway::{Call, PIECE_LEN_MIN, Unread, UnreadResponses};
+use quorate_gateway::{Call, PIECE_LEN_MIN, Recipient, Unread, UnreadResponses};
 use quorate_proto::status::Reason;
-use quorate_registry::{CallerKey, Share};
+use quorate_registry::Share;
 use tonic::{Status, codegen::StdError, metadata::GRPC_CONTENT_TYPE};
 
 use crate::grpc::streaming::{PREFIX_LEN, put_prefix};
@@ -56,7 +56,7 @@ pub(super) struct ResponseBody<B> {
     inner: B,
     shared: Bytes,
     kind: ResponseKind,
-    caller: CallerKey,
+    recipient: Recipient,
     responses: Arc<UnreadResponses>,
     /// The message that is being sent in pieces.
     unread: Option<Unread>,
@@ -100,7 +100,7 @@ pub(in crate::grpc) fn unary_response(
     let frames = [Frame::data(Bytes::from(message)), Frame::trailers(success)];
     let frames = StreamBody::new(futures::stream::iter(frames.map(Ok::<_, Infallible>)));
     let (kind, unread) = (ResponseKind::Unary(len_max), Arc::clone(call.unread_responses()));
-    let body = ResponseBody::new(frames, shared, kind, call.caller(), unread);
+    let body = ResponseBody::new(frames, shared, kind, call.recipient(), unread);
     let mut response = Response::new(axum::body::Body::new(body));
     response.headers_mut().insert(CONTENT_TYPE, GRPC_CONTENT_TYPE);
     response
@@ -113,14 +113,14 @@ impl<B> ResponseBody<B> {
         inner: B,
         shared: Option<SharedFields>,
         kind: ResponseKind,
-        caller: CallerKey,
+        recipient: Recipient,
         responses: Arc<UnreadResponses>,
     ) -> Self {
         Self {
             inner,
             shared: shared.map(|SharedFields(bytes)| bytes).unwrap_or_default(),
             kind,
-            caller,
+            recipient,
             responses,
             unread: None,
             is_refused: false,
@@ -137,7 +137,7 @@ impl<B> ResponseBody<B> {
             ResponseKind::Unary(_) | ResponseKind::Stream { .. } => message,
         };
         let is_stream = matches!(self.kind, ResponseKind::Stream { .. });
-        self.unread = Some(self.responses.hold(self.caller, own, shared, is_stream)?);
+        self.unread = Some(self.responses.hold(self.recipient, own, shared, is_stream)?);
         Ok(())
     }
 }

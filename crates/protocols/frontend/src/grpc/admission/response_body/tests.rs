@@ -7,6 +7,7 @@ use http::HeaderValue;
 use http_body_util::{BodyExt as _, StreamBody};
 use proptest::prelude::*;
 use quorate_fuzz::Fuzz;
+use quorate_registry::CallerKey;
 use tonic::Code;
 
 use super::*;
@@ -14,6 +15,10 @@ use super::*;
 const MIB: usize = 1 << 20;
 
 type TestBody = ResponseBody<StreamBody<stream::Iter<std::vec::IntoIter<Result<Frame<Bytes>, Infallible>>>>>;
+
+fn recipient(caller: CallerKey) -> Recipient {
+    Recipient { caller, address: None }
+}
 
 fn responses(len_max: usize) -> Arc<UnreadResponses> {
     Arc::new(UnreadResponses::new(len_max, Arc::default()))
@@ -35,7 +40,7 @@ fn body(message: Bytes, shared: Option<Bytes>, kind: ResponseKind, responses: &A
         inner,
         shared.map(SharedFields),
         kind,
-        CallerKey::Unknown,
+        recipient(CallerKey::Unknown),
         Arc::clone(responses),
     )
 }
@@ -176,11 +181,11 @@ async fn only_long_messages_of_the_same_caller_wait_for_its_unread_streams() {
     let responses = responses(8 * MIB);
     let hold = |_| {
         responses
-            .hold(CallerKey::Unknown, message(MIB), Bytes::new(), true)
+            .hold(recipient(CallerKey::Unknown), message(MIB), Bytes::new(), true)
             .unwrap()
     };
     let unread: Vec<_> = (0..10).map(hold).collect();
-    let wait = |caller, len| Box::pin(responses.wait_for_stream_memory(caller, len));
+    let wait = |caller, len| Box::pin(responses.wait_for_stream_memory(recipient(caller), len));
     wait(CallerKey::Unknown, 1_000).now_or_never().unwrap().unwrap();
     wait(CallerKey::Administrator, MIB / 2).now_or_never().unwrap().unwrap();
     next_piece(&mut unary(message(MIB), &responses));
