@@ -86,11 +86,9 @@ async fn unread_long_messages_take_limited_memory_and_refuse_no_response() {
     let grown = peak_mib(&site) - before;
     assert!(grown < 220, "{grown} MiB for messages of 358 MiB");
 
-    // The last stream has waited for memory, and continues.
-    let (mut streams, _api) = unread.pop().unwrap();
-    let mut last = streams.pop().unwrap();
-    drop((unread, streams));
-    read(&mut last, LARGE_LEN * 9 / 10).await;
+    let mut waiting = watch(&writer, "a/", 1).await;
+    drop(unread);
+    read(&mut waiting[0], LARGE_LEN * 9 / 10).await;
 }
 
 #[tokio::test]
