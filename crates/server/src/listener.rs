@@ -41,6 +41,11 @@ pub(crate) use handshakes::HANDSHAKES_MAX;
 #[cfg(target_os = "linux")]
 const SEND_TIMEOUT_MS: u32 = 60_000;
 
+/// The unsent bytes from which a socket takes no more. By default the kernel queues megabytes, behind which an HTTP/2
+/// ping reaches a client on a slow network too late. Bytes in flight do not count, so the throughput stays.
+#[cfg(target_os = "linux")]
+const UNSENT_LEN_MAX: u32 = 32 << 10;
+
 /// Accepts connections. Injected, so that a simulated node can use a simulated network.
 pub trait Listener: fmt::Debug + Send + 'static {
     /// Waits for the next connection, and returns it with its source address. Cancel-safe: no connection is lost if the
@@ -122,9 +127,11 @@ impl Listener for BoundTcpListener {
             // Without TCP_NODELAY, a response waits for the acknowledgement of the previous one: ten times fewer reads
             // per second.
             stream.set_nodelay(true)?;
-            // Some sandboxes lack the option.
+            // Some sandboxes lack these options.
             #[cfg(target_os = "linux")]
             let _unsupported = rustix::net::sockopt::set_tcp_user_timeout(&stream, SEND_TIMEOUT_MS);
+            #[cfg(target_os = "linux")]
+            let _unsupported = socket2::SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT_LEN_MAX);
             Ok((Box::pin(stream) as BoxIo, address))
         })
     }

@@ -159,7 +159,7 @@ async fn watch(context: &Context, args: &KeyWatchArgs) -> Result<(), Failure> {
 /// Waits for the state with which a watch begins. The watcher itself retries without a time limit.
 async fn first_event(context: &Context, watcher: &mut KeyWatcher) -> Result<KeyEvent, Failure> {
     let silent = |_| {
-        let message = format!("no member sent the keys within {:.1?}", context.timeout);
+        let message = format!("no member sent the keys within {:.1?} (--timeout)", context.timeout);
         Err(Error::Deadline { message })
     };
     let event = timeout(context.timeout, watcher.next()).await.unwrap_or_else(silent);

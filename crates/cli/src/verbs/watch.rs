@@ -82,7 +82,7 @@ impl EventPrinter<'_> {
         let wait = self.context.timeout;
         let silent = |_| {
             Err(Error::Deadline {
-                message: format!("no member responded within {wait:.1?}"),
+                message: format!("no member responded with the whole state within {wait:.1?} (--timeout)"),
             })
         };
         let mut result = timeout(wait, watcher.next()).await.unwrap_or_else(silent);
