@@ -84,6 +84,11 @@ impl Connection {
         Self::start(connect_from(host, address).await, STREAM_WINDOW, token).await
     }
 
+    /// A connection that accepts no byte of a response body.
+    pub(super) async fn open_without_window(address: SocketAddr, token: &str) -> Self {
+        Self::start(connect(address).await, 0, token).await
+    }
+
     /// A connection with large windows, like those of gRPC libraries. After a message to the sender, the connection reads
     /// nothing from its socket, like a stopped process.
     pub(super) async fn open_freezable(address: SocketAddr, token: &str) -> (Self, oneshot::Sender<()>) {

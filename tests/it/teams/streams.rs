@@ -3,7 +3,7 @@
 use std::{fs, net::IpAddr, time::Duration};
 
 use bytes::{BufMut as _, Bytes};
-use futures::future::try_join_all;
+use futures::{StreamExt as _, TryStreamExt as _, future::try_join_all, stream};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use prost::Message;
@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use super::{
     Site,
-    connection::{Connection, stalled},
+    connection::{Connection, complete, stalled},
     create_token,
 };
 
@@ -63,6 +63,26 @@ async fn put(api: &Connection, key: &str, value: String) {
     api.call((format!("PUT /v1/keys/{key}?raw"), json!(value))).await;
 }
 
+/// The bytes in the send queue of each socket from the member to the team, whose address is 127.0.0.66.
+fn queued_lens(site: &Site) -> Vec<usize> {
+    const ESTABLISHED: &str = " 01 ";
+    let IpAddr::V4(ip) = site.client_port().ip() else {
+        unreachable!()
+    };
+    let ends = format!(
+        "{:08X}:{:04X} 4200007F:",
+        u32::from_le_bytes(ip.octets()),
+        site.client_port().port()
+    );
+    let sockets = fs::read_to_string("/proc/net/tcp").unwrap();
+    let queues = sockets
+        .lines()
+        .filter_map(|line| line.split_once(&ends)?.1.split_once(ESTABLISHED));
+    queues
+        .map(|(_, queue)| usize::from_str_radix(&queue[..8], 16).unwrap())
+        .collect()
+}
+
 fn peak_mib(site: &Site) -> u64 {
     peak_resident(&site.cluster)[0] >> 10
 }
@@ -97,13 +117,38 @@ async fn long_message_does_not_wait_for_the_timeout_of_unread_streams() {
     let (paused, frozen, healthy) = (site.native().await, site.native().await, site.native().await);
     put(&healthy, "a/large", "x".repeat(LARGE_LEN)).await;
     let mut oldest = watch(&paused, "a/", 1).await;
-    let _unread = watch(&frozen, "a/", STREAMS).await;
+    let mut unread = vec![(watch(&frozen, "a/", STREAMS).await, frozen)];
+    // These connections use up the reserve of the caller.
+    for _ in 0..6 {
+        let api = site.native().await;
+        unread.push((watch(&api, "a/", 1).await, api));
+    }
 
     for _ in 0..3 {
         read(&mut watch(&healthy, "a/", 1).await[0], LARGE_LEN * 9 / 10).await;
     }
     // The timeout would have reset this stream first.
     read(&mut oldest[0], LARGE_LEN * 9 / 10).await;
+}
+
+#[tokio::test]
+#[ignore = "long: teams"]
+async fn first_event_of_a_stream_without_a_window_takes_limited_memory() {
+    let site = Site::start(ProcessEnvironment::default(), "a").await;
+    put(&site.native().await, "a/large", "x".repeat(LARGE_LEN)).await;
+    let (before, mut unread) = (peak_mib(&site), Vec::new());
+    for _ in 0..3 {
+        let api = Connection::open_without_window(site.client_port(), &site.token).await;
+        let opened = (0..STREAMS).map(|_| api.begin("GET /v1/watch/keys?key=a/large", &[], complete("")));
+        // All at once would exceed their deadlines on a busy machine.
+        let responses: Vec<_> = stream::iter(opened).buffered(25).try_collect().await.unwrap();
+        for response in &responses {
+            assert_eq!(response.status(), 200);
+        }
+        unread.push((responses, api));
+    }
+    let grown = peak_mib(&site) - before;
+    assert!(grown < 260, "{grown} MiB for events of 358 MiB");
 }
 
 #[tokio::test]
@@ -121,6 +166,9 @@ async fn short_messages_do_not_pile_up_at_a_frozen_client() {
     }
     let grown = peak_mib(&site) - before;
     assert!(grown < 40, "{grown} MiB for messages of 95 MiB");
+    // A ping would wait behind these bytes.
+    let queued = queued_lens(&site).into_iter().max().unwrap();
+    assert!(queued < 256 << 10, "{queued} bytes in the socket");
 }
 
 #[tokio::test]
@@ -131,21 +179,7 @@ async fn frozen_client_with_a_full_socket_loses_its_connection() {
     let _unread = watch(&api, "a/", 50).await;
     freeze.send(()).unwrap();
     put(&site.native().await, "a/large", "x".repeat(LARGE_LEN)).await;
-    // The remote address of the team, 127.0.0.66, in the table of the kernel, and the state "established".
-    let is_open = || {
-        let IpAddr::V4(ip) = site.client_port().ip() else {
-            unreachable!()
-        };
-        let ends = format!(
-            "{:08X}:{:04X} 4200007F:",
-            u32::from_le_bytes(ip.octets()),
-            site.client_port().port()
-        );
-        let sockets = fs::read_to_string("/proc/net/tcp").unwrap();
-        sockets
-            .lines()
-            .any(|line| line.contains(&ends) && line.contains(" 01 "))
-    };
+    let is_open = || !queued_lens(&site).is_empty();
     assert!(is_open());
     eventually(
         Duration::from_secs(90),

@@ -81,7 +81,7 @@ impl Shares {
     pub fn acquire(self: &Arc<Self>, caller: CallerKey, amount: usize) -> Result<Share, LimitReached> {
         let acquired = self.acquire_unreported(caller, amount);
         if let Err(LimitReached::Caller { .. }) = acquired {
-            self.reports.record(self.limit, caller);
+            self.report(caller);
         }
         acquired
     }
@@ -108,6 +108,11 @@ impl Shares {
             caller,
             amount,
         })
+    }
+
+    /// Shows in the log and the metrics that this limit has ended a request or a stream of `caller`.
+    pub fn report(&self, caller: CallerKey) {
+        self.reports.record(self.limit, caller);
     }
 
     /// The part of the limit that `caller` uses.

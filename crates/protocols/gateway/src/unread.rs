@@ -104,8 +104,9 @@ struct UnreadResponse {
 
 #[derive(Debug)]
 struct State {
-    /// None after the response was dropped.
+    /// None after the response was dropped or sent.
     rest: Option<Rest>,
+    is_sent: bool,
     piece_len: usize,
     /// Whether the connection is still sending the last piece.
     is_piece_out: bool,
@@ -135,14 +136,13 @@ struct Piece {
 // === impl UnreadResponses ===
 
 impl UnreadResponses {
-    /// Limits unread responses to `len_max` bytes, and long messages of streams to as many.
+    /// Limits unread responses to `len_max` bytes, and long messages of streams to a quarter more.
     pub fn new(len_max: usize, reports: Arc<LimitReports>) -> Self {
-        let shares = |reports| Arc::new(Shares::new(CallerLimit::UnreadResponses, len_max, reports));
         Self {
             len_max,
             len: Arc::default(),
-            shares: shares(Arc::clone(&reports)),
-            streams: Arc::new(StreamMemory::new(shares(reports))),
+            streams: Arc::new(StreamMemory::new(len_max, &reports)),
+            shares: Arc::new(Shares::new(CallerLimit::UnreadResponses, len_max, reports)),
             responses: Mutex::default(),
         }
     }
@@ -192,6 +192,7 @@ impl UnreadResponses {
             began,
             state: Mutex::new(State {
                 rest: Some(rest),
+                is_sent: false,
                 piece_len: PIECE_LEN_MIN,
                 is_piece_out: false,
                 read_at: began,
@@ -236,10 +237,14 @@ impl UnreadResponses {
 
     /// Drops the responses of which the client has read nothing since several calls.
     pub fn sweep(&self) {
-        let is_short = self.len.load(Ordering::Relaxed) > self.len_max / 2;
+        let is_short = self.is_memory_short();
         for response in self.oldest_first() {
             response.sweep(is_short);
         }
+    }
+
+    fn is_memory_short(&self) -> bool {
+        self.len.load(Ordering::Relaxed) > self.len_max / 2
     }
 
     fn oldest_first(&self) -> Vec<Arc<UnreadResponse>> {
@@ -313,7 +318,7 @@ impl Unread {
             ..
         } = &mut *state
         else {
-            return Poll::Ready(Some(Err(unread_timeout())));
+            return Poll::Ready((!state.is_sent).then(|| Err(unread_timeout())));
         };
         if *is_piece_out {
             *waker = Some(context.waker().clone());
@@ -321,6 +326,10 @@ impl Unread {
         }
         if !rest.bytes.has_remaining() {
             return Poll::Ready(None);
+        }
+        if self.response.is_stream && self.all.is_memory_short() {
+            // A slow client finishes a short piece before it counts as stalled.
+            *piece_len = PIECE_LEN_MIN;
         }
         let len = rest.bytes.remaining().min(*piece_len);
         let mut bytes = Vec::with_capacity(len);
@@ -402,8 +411,12 @@ impl Drop for Piece {
         state.is_piece_out = false;
         state.read_at = Instant::now();
         state.idle_sweeps = 0;
+        // The next poll comes late if a slow client reads a translation of the response.
+        let sent = state.rest.take_if(|rest| !rest.bytes.has_remaining());
+        state.is_sent = sent.is_some();
         let waker = mem::take(&mut state.waker);
         drop(state);
+        drop(sent);
         if let Some(waker) = waker {
             waker.wake();
         }

@@ -96,10 +96,10 @@ pub(super) async fn events(
     };
     let first = events.first().await?;
     let call = events.call.clone();
-    let events = stream::iter([Bytes::from_static(PREAMBLE.as_bytes())])
+    let events = stream::iter([Body::from(PREAMBLE)])
         .chain(stream::iter(first))
-        .chain(events.rest());
-    let pieces = events.flat_map(move |event| call.stream_message(event).into_data_stream());
+        .chain(events.rest().map(move |event| call.stream_message(event)));
+    let pieces = events.flat_map(Body::into_data_stream);
     let mut response = Response::new(Body::from_stream(pieces));
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
@@ -176,7 +176,7 @@ fn resume_point(id: &str) -> Result<Json, Failure> {
 
 impl EventStream {
     /// The events up to the first message of the subscription. Fails if the subscription is refused.
-    async fn first(&mut self) -> Result<Vec<Bytes>, Failure> {
+    async fn first(&mut self) -> Result<Vec<Body>, Failure> {
         let mut events = Vec::new();
         while let Ok(message) = timeout(FIRST_WAIT_MAX, self.messages.message()).await {
             let Some(message) = message? else {
@@ -187,7 +187,9 @@ impl EventStream {
                 return Err(failure);
             }
             let is_first = parsed.kind() != "opened";
-            events.push(self.translate(&message)?.text);
+            // The event counts as unread from now on, also if the connection never polls the body.
+            let text = self.translate(&message)?.text;
+            events.push(self.call.stream_message(text));
             if is_first {
                 break;
             }

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_registry::{Share, Shares};
+use quorate_registry::{CallerKey, CallerLimit, LimitReached, LimitReports, Share, Shares};
 use tokio::time::{Instant, sleep};
 
 use super::{IDLE_SWEEPS_MAX, Recipient, SWEEP_INTERVAL, UnreadResponse, UnreadResponses, lock};
@@ -23,19 +23,28 @@ const WAITING_LEN_MIN: usize = 32 << 10;
 const WAIT_MAX: Duration = SWEEP_INTERVAL.saturating_mul(IDLE_SWEEPS_MAX + 1);
 
 /// The pauses of a waiting message, which grow with its wait. Waking all of them for each sent message would cost more.
-const PAUSE_MIN: Duration = Duration::from_millis(10);
+const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// No younger message is evicted. Enough for the longest piece at 400 kbit/s.
+/// The time for which a new message leaves the last free memory to waiting messages. Otherwise a stream with many parts
+/// would always take its own memory again.
+const YIELD_TIME: Duration = Duration::from_millis(250);
+
+/// No younger message is evicted. Enough for the unsent bytes of a socket at 400 kbit/s, and for a retransmission.
 const GRACE_PERIOD: Duration = Duration::from_secs(3);
 
 /// Waiting messages share a list of candidates for this time, because a new list visits all unread responses.
 const CANDIDATES_AGE_MAX: Duration = Duration::from_millis(250);
 
+/// A caller with this many bytes gets no more of the reserve: about four of the longest values.
+const RESERVE_PER_CALLER: usize = 2 << 20;
+
 /// The limit of a member for messages of streams.
 #[derive(Debug)]
 pub(super) struct StreamMemory {
     shares: Arc<Shares>,
+    /// For connections without an unread message. Without it, a few callers could occupy the limit by reading slowly.
+    reserve: Arc<Shares>,
     /// The number of unread messages of each connection that has any.
     by_connection: Mutex<HashMap<Option<SocketAddr>, usize>>,
     candidates: Mutex<Candidates>,
@@ -49,21 +58,14 @@ pub(super) struct StreamShare {
     _share: Share,
 }
 
-/// The unread messages of a recipient. The order of the fields is the priority of an eviction.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Usage {
-    caller_bytes: usize,
-    connection_messages: usize,
-}
-
-/// The messages that may be evicted, those with the highest usage last.
+/// The messages that may be evicted once they are stalled.
 #[derive(Debug, Default)]
 struct Candidates {
     listed_at: Option<Instant>,
-    /// Messages that their clients have stopped reading.
-    stalled: Vec<Weak<UnreadResponse>>,
-    /// All messages after their grace period.
-    slow: Vec<Weak<UnreadResponse>>,
+    /// The next message to evict is the last.
+    messages: Vec<Weak<UnreadResponse>>,
+    /// The number of stalled messages.
+    by_caller: HashMap<CallerKey, usize>,
 }
 
 // === impl UnreadResponses ===
@@ -75,75 +77,86 @@ impl UnreadResponses {
             return Ok(());
         }
         // Room for the shorter messages that share its buffer, or for its translation to JSON.
-        let (len, began, shares) = (2 * len, Instant::now(), &self.streams.shares);
-        while began.elapsed() < WAIT_MAX {
-            if shares.acquire_unreported(recipient.caller, len).is_ok() {
-                return Ok(());
+        let (len, began) = (2 * len, Instant::now());
+        let has_room_for_two = [(); 2].map(|()| self.streams.take_share(recipient, len))[1].is_ok();
+        if !has_room_for_two {
+            Box::pin(sleep(YIELD_TIME)).await;
+        }
+        while let Err(reached) = self.streams.take_share(recipient, len) {
+            if began.elapsed() >= WAIT_MAX {
+                self.streams.shares.report(recipient.caller);
+                let advice = "close the streams that are not read, or use another member";
+                let message = format!("this member has reached its limit of {reached}: {advice}");
+                return Err(Error::new(Reason::Overloaded, message));
             }
-            match self.choose_victim(recipient, len) {
-                Some(victim) => victim.discard(),
+            if !self.evict_for(recipient) {
                 // Boxed, so that other streams do not have the memory of a timer.
-                None => Box::pin(sleep((began.elapsed() / 4).clamp(PAUSE_MIN, PAUSE_MAX))).await,
+                Box::pin(sleep((began.elapsed() / 4).clamp(PAUSE_MIN, PAUSE_MAX))).await;
             }
         }
-        shares.acquire(recipient.caller, len).map(drop).map_err(|reached| {
-            let advice = "close the streams that are not read, or use another member";
-            Error::new(
-                Reason::Overloaded,
-                format!("this member has reached its limit of {reached}: {advice}"),
-            )
-        })
+        Ok(())
     }
 
-    /// The message to evict for `len` bytes of `recipient`. A caller never evicts a caller with fewer unread bytes.
-    fn choose_victim(&self, recipient: Recipient, len: usize) -> Option<Arc<UnreadResponse>> {
+    /// Returns whether a stalled message was evicted. A caller never evicts a caller with fewer stalled messages.
+    fn evict_for(&self, waiting: Recipient) -> bool {
         let mut candidates = lock(&self.streams.candidates);
         if candidates.listed_at.is_none_or(|at| at.elapsed() >= CANDIDATES_AGE_MAX) {
             *candidates = self.list_candidates();
         }
-        let own = self.streams.usage(recipient);
-        let stalled = pop_if(&mut candidates.stalled, |message| {
-            let other = self.streams.usage(message.recipient);
-            // The margin keeps two frozen connections from evicting each other in turn.
-            let has_fewer = own.connection_messages == 0 || own.connection_messages + 1 < other.connection_messages;
-            has_fewer && own.caller_bytes <= other.caller_bytes && message.is_stalled()
-        });
-        // Otherwise a few callers could occupy the limit by reading slowly.
-        stalled.or_else(|| {
-            pop_if(&mut candidates.slow, |message| {
-                2 * (own.caller_bytes + len) < self.streams.usage(message.recipient).caller_bytes
-            })
-        })
+        let Some(victim) = candidates.peek() else {
+            return false;
+        };
+        let [own, other] = [waiting, victim.recipient].map(|it| self.streams.count_of_connection(it));
+        // The margin keeps two frozen connections from evicting each other in turn.
+        let has_fewer = own == 0 || own + 1 < other;
+        if !has_fewer || candidates.count_of_caller(waiting) > candidates.count_of_caller(victim.recipient) {
+            return false;
+        }
+        candidates.messages.pop();
+        victim.discard();
+        self.streams.shares.report(victim.recipient.caller);
+        true
     }
 
     fn list_candidates(&self) -> Candidates {
         let mut messages = self.oldest_first();
         messages.retain(|message| message.has_stream_share());
-        let by_usage = |mut messages: Vec<&Arc<UnreadResponse>>| {
-            messages.sort_by_cached_key(|message| self.streams.usage(message.recipient));
-            messages.into_iter().map(Arc::downgrade).collect()
-        };
-        // On a congested network, all messages seem stalled. The oldest quarter stays, so that some still complete.
-        let stalled = messages.iter().skip(messages.len() / 4).filter(|it| it.is_stalled());
-        let slow = messages.iter().filter(|it| it.began.elapsed() >= GRACE_PERIOD);
-        Candidates {
+        let mut candidates = Candidates {
             listed_at: Some(Instant::now()),
-            stalled: by_usage(stalled.collect()),
-            slow: by_usage(slow.collect()),
+            ..Candidates::default()
+        };
+        for message in messages.iter().filter(|message| message.is_stalled()) {
+            *candidates.by_caller.entry(message.recipient.caller).or_default() += 1;
         }
+        // On a congested network, all messages seem stalled. The oldest quarter stays, so that some still complete.
+        messages.drain(..messages.len() / 4);
+        messages.sort_by_cached_key(|message| {
+            let recipient = message.recipient;
+            (
+                candidates.count_of_caller(recipient),
+                self.streams.count_of_connection(recipient),
+            )
+        });
+        candidates.messages = messages.iter().map(Arc::downgrade).collect();
+        candidates
     }
 }
 
-/// Removes the last message that still exists, if it meets the condition.
-fn pop_if(
-    messages: &mut Vec<Weak<UnreadResponse>>,
-    condition: impl FnOnce(&UnreadResponse) -> bool,
-) -> Option<Arc<UnreadResponse>> {
-    loop {
-        if let Some(message) = messages.last()?.upgrade() {
-            return messages.pop_if(|_| condition(&message)).and(Some(message));
+// === impl Candidates ===
+
+impl Candidates {
+    /// Skips the messages that are complete or being read, and returns the next message.
+    fn peek(&mut self) -> Option<Arc<UnreadResponse>> {
+        loop {
+            if let Some(message) = self.messages.last()?.upgrade().filter(|message| message.is_stalled()) {
+                return Some(message);
+            }
+            self.messages.pop();
         }
-        messages.pop();
+    }
+
+    fn count_of_caller(&self, recipient: Recipient) -> usize {
+        self.by_caller.get(&recipient.caller).copied().unwrap_or(0)
     }
 }
 
@@ -165,9 +178,11 @@ impl UnreadResponse {
 // === impl StreamMemory ===
 
 impl StreamMemory {
-    pub(super) fn new(shares: Arc<Shares>) -> Self {
+    pub(super) fn new(len_max: usize, reports: &Arc<LimitReports>) -> Self {
+        let shares = |max| Arc::new(Shares::new(CallerLimit::UnreadResponses, max, Arc::clone(reports)));
         Self {
-            shares,
+            shares: shares(len_max),
+            reserve: shares(len_max / 4),
             by_connection: Mutex::default(),
             candidates: Mutex::default(),
         }
@@ -175,7 +190,7 @@ impl StreamMemory {
 
     /// Takes `len` bytes of the limit, unless the caller has reached its share.
     pub(super) fn acquire(self: &Arc<Self>, recipient: Recipient, len: usize) -> Option<StreamShare> {
-        let share = self.shares.acquire_unreported(recipient.caller, len).ok()?;
+        let share = self.take_share(recipient, len).ok()?;
         *lock(&self.by_connection).entry(recipient.address).or_default() += 1;
         Some(StreamShare {
             memory: Arc::clone(self),
@@ -184,11 +199,18 @@ impl StreamMemory {
         })
     }
 
-    fn usage(&self, recipient: Recipient) -> Usage {
-        Usage {
-            caller_bytes: self.shares.used_by(recipient.caller),
-            connection_messages: lock(&self.by_connection).get(&recipient.address).copied().unwrap_or(0),
-        }
+    fn take_share(&self, recipient: Recipient, len: usize) -> Result<Share, LimitReached> {
+        let caller = recipient.caller;
+        self.shares.acquire_unreported(caller, len).or_else(|reached| {
+            if self.count_of_connection(recipient) > 0 || self.reserve.used_by(caller) >= RESERVE_PER_CALLER {
+                return Err(reached);
+            }
+            self.reserve.acquire_unreported(caller, len).or(Err(reached))
+        })
+    }
+
+    fn count_of_connection(&self, recipient: Recipient) -> usize {
+        lock(&self.by_connection).get(&recipient.address).copied().unwrap_or(0)
     }
 }
 

@@ -2,14 +2,13 @@ use std::task::{Context, Waker};
 
 use bytes::Bytes;
 use quorate_model::TokenId;
-use quorate_registry::CallerKey;
 
 use super::*;
-use crate::Unread;
+use crate::{PIECE_LEN_MIN, Unread};
 
 const LEN: usize = 512 << 10;
 
-/// Has room for 64 messages, and for 48 of one caller.
+/// Has room for 64 messages, and for 48 of one caller. The reserve has room for 16, and for 4 of one caller.
 fn responses() -> Arc<UnreadResponses> {
     Arc::new(UnreadResponses::new(64 * LEN, Arc::default()))
 }
@@ -45,11 +44,11 @@ async fn wait(responses: &UnreadResponses, recipient: Recipient) -> Option<u64> 
 }
 
 #[tokio::test(start_paused = true)]
-async fn frozen_connection_delays_another_connection_only_for_the_grace_period() {
+async fn connection_with_the_most_unread_messages_is_evicted_after_the_reserve_is_used() {
     let responses = responses();
-    let paused = hold(&responses, [recipient(1, 3)]);
-    let frozen = hold(&responses, [recipient(1, 1); 47]);
-    assert_eq!(wait(&responses, recipient(2, 4)).await, Some(0));
+    let frozen = hold(&responses, [recipient(1, 1); 48]);
+    assert_eq!(wait(&responses, recipient(1, 2)).await, Some(0));
+    let paused = hold(&responses, (3..7).map(|port| recipient(1, port)));
     assert_eq!(wait(&responses, recipient(1, 2)).await, Some(3));
     assert_eq!((evicted(&frozen), evicted(&paused)), (1, 0));
     drop((frozen, paused));
@@ -57,44 +56,94 @@ async fn frozen_connection_delays_another_connection_only_for_the_grace_period()
 }
 
 #[tokio::test(start_paused = true)]
-async fn many_frozen_callers_delay_another_caller_only_for_the_grace_period() {
-    let responses = responses();
-    let frozen = hold(&responses, (1..=64).map(|number| recipient(number, number)));
+async fn many_frozen_callers_delay_a_team_only_for_the_grace_period() {
+    let reports = Arc::new(LimitReports::default());
+    let responses = Arc::new(UnreadResponses::new(64 * LEN, Arc::clone(&reports)));
+    let frozen = hold(&responses, (1..=80).map(|number| recipient(number, number)));
     assert_eq!(wait(&responses, recipient(99, 99)).await, Some(3));
-    assert_eq!(evicted(&frozen), 2);
-}
-
-#[tokio::test(start_paused = true)]
-async fn caller_never_evicts_a_caller_with_fewer_unread_bytes() {
-    let responses = responses();
-    let _frozen = hold(&responses, [recipient(1, 1); 47]);
-    let paused = hold(&responses, [recipient(2, 2); 4]);
-    assert_eq!(wait(&responses, recipient(1, 1)).await, None);
-    assert_eq!(wait(&responses, recipient(1, 3)).await, Some(0));
-    assert_eq!(evicted(&paused), 0);
-}
-
-#[tokio::test(start_paused = true)]
-async fn slow_readers_are_evicted_only_for_a_caller_with_far_fewer_unread_bytes() {
-    let responses = responses();
-    let [large, medium, small] = [(1, 48), (2, 12), (3, 3)]
-        .map(|(token, count)| hold(&responses, (0..count).map(|port| recipient(token, 100 * token + port))));
-    sleep(Duration::from_secs(60)).await;
-    for messages in [&large, &medium, &small] {
-        read_piece(messages);
+    let mut healthy = Vec::new();
+    for port in 100..108 {
+        assert_eq!(wait(&responses, recipient(99, port)).await, Some(0));
+        healthy.extend(hold(&responses, [recipient(99, port)]));
     }
-    assert_eq!(wait(&responses, recipient(1, 1)).await, None);
-    assert_eq!(wait(&responses, recipient(4, 2)).await, Some(0));
-    assert_eq!([evicted(&large), evicted(&medium), evicted(&small)], [1, 0, 0]);
+    let reported: u64 = reports.counts().map(|(_, count)| count).sum();
+    assert_eq!((evicted(&healthy), reported), (0, evicted(&frozen) as u64));
+}
+
+#[tokio::test(start_paused = true)]
+async fn caller_never_evicts_a_caller_with_fewer_stalled_messages() {
+    let responses = responses();
+    let _frozen = hold(&responses, (0..52).map(|port| recipient(1, port)));
+    let paused = hold(&responses, [recipient(2, 100); 4]);
+    let mut later = Vec::new();
+    for port in 200..300 {
+        wait(&responses, recipient(1, port)).await.unwrap();
+        later.extend(hold(&responses, [recipient(1, port)]));
+    }
+    assert_eq!(evicted(&paused), 0);
+    assert!(evicted(&later) > 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_readers_are_not_evicted_and_leave_the_reserve_to_other_callers() {
+    let responses = responses();
+    let slow = hold(&responses, (0..180).map(|port| recipient(port / 60, port)));
+    sleep(Duration::from_secs(60)).await;
+    read_piece(&slow);
+    assert_eq!(wait(&responses, recipient(0, 200)).await, None);
+    assert_eq!(wait(&responses, recipient(9, 201)).await, Some(0));
+    assert_eq!(evicted(&slow), 0);
 }
 
 #[tokio::test(start_paused = true)]
 async fn oldest_messages_survive_while_all_messages_seem_stalled() {
     let responses = responses();
-    let mut messages = hold(&responses, (0..48).map(|port| recipient(1, port)));
-    for port in 48..200 {
+    let mut messages = Vec::new();
+    for port in 0..200 {
         wait(&responses, recipient(1, port)).await.unwrap();
         messages.extend(hold(&responses, [recipient(1, port)]));
     }
-    assert_eq!((evicted(&messages[..12]), evicted(&messages)), (0, 152));
+    assert_eq!((evicted(&messages[..12]), evicted(&messages)), (0, 148));
+}
+
+#[tokio::test(start_paused = true)]
+async fn pieces_stay_short_while_memory_is_short() {
+    for (count, expected) in [(1, 2 * PIECE_LEN_MIN), (40, PIECE_LEN_MIN)] {
+        let messages = hold(&responses(), vec![recipient(1, 1); count]);
+        read_piece(&messages);
+        let second = messages[0].poll_piece(&Context::from_waker(Waker::noop()));
+        assert_eq!(second.map(|piece| piece.unwrap().unwrap().len()), expected.into());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn sent_message_frees_its_memory_and_is_not_evicted_before_the_next_poll() {
+    let responses = responses();
+    let messages = hold(&responses, [recipient(1, 1)]);
+    let poll = || messages[0].poll_piece(&Context::from_waker(Waker::noop()));
+    let mut left = LEN;
+    while left > 0 {
+        assert!(poll().map(|piece| left -= piece.unwrap().unwrap().len()).is_ready());
+    }
+    assert_eq!(responses.streams.shares.used_by(recipient(1, 1).caller), 0);
+    messages[0].response.discard();
+    assert_eq!(poll().map(|piece| piece.is_none()), true.into());
+}
+
+#[tokio::test(start_paused = true)]
+async fn stream_with_many_parts_does_not_starve_a_waiting_stream() {
+    let (responses, recipient) = (responses(), recipient(1, 1));
+    let mut messages = hold(&responses, [recipient; 48]);
+    let parts = async {
+        loop {
+            sleep(Duration::from_millis(600)).await;
+            messages.pop();
+            wait(&responses, recipient).await;
+            messages.extend(hold(&responses, [recipient]));
+        }
+    };
+    tokio::select! {
+        () = parts => unreachable!(),
+        waited = wait(&responses, recipient) => assert_eq!(waited, Some(0)),
+    }
 }

@@ -187,7 +187,7 @@ async fn only_long_messages_of_the_same_caller_wait_for_its_unread_streams() {
     let unread: Vec<_> = (0..10).map(hold).collect();
     let wait = |caller, len| Box::pin(responses.wait_for_stream_memory(recipient(caller), len));
     wait(CallerKey::Unknown, 1_000).now_or_never().unwrap().unwrap();
-    wait(CallerKey::Administrator, MIB / 2).now_or_never().unwrap().unwrap();
+    wait(CallerKey::Administrator, MIB / 4).now_or_never().unwrap().unwrap();
     next_piece(&mut unary(message(MIB), &responses));
 
     let refused = wait(CallerKey::Unknown, MIB / 2).await.unwrap_err();
