@@ -1,3 +1,5 @@
+//! Tests of the wait for memory, and of evictions.
+
 use std::task::{Context, Waker};
 
 use bytes::Bytes;
