@@ -272,8 +272,7 @@ async fn fleet_becomes_current_after_a_deployment_a_hanging_leader_and_a_restart
         ] {
             assert!(figure(&details[name]) > 0.0, "{peer}, {name}: {details}");
         }
-        // A client that pauses after an earlier failure can miss the restart.
-        assert!(figure(&details["restart-retries"]) >= 50.0, "{peer}: {details}");
+        assert!(figure(&details["restart-retries"]) >= 100.0, "{peer}: {details}");
     }
 }
 
