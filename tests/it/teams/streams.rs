@@ -3,14 +3,18 @@
 use std::{fs, net::IpAddr, time::Duration};
 
 use bytes::{BufMut as _, Bytes};
-use futures::{StreamExt as _, TryStreamExt as _, future::try_join_all, stream};
+use futures::{
+    StreamExt as _, TryStreamExt as _,
+    future::{select_ok, try_join_all},
+    stream,
+};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use prost::Message;
 use quorate_proto::registry::{WatchKeysRequest, watch_keys_request};
 use quorate_tests::{ProcessEnvironment, SETTLED_WITHIN, ensure, eventually, peak_resident};
 use serde_json::json;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::{
     Site,
@@ -57,6 +61,17 @@ async fn read(body: &mut Incoming, mut len: usize) {
         let frame = timeout(SETTLED_WITHIN, body.frame()).await.expect("a message arrives");
         len = len.saturating_sub(frame.unwrap().unwrap().into_data().unwrap().len());
     }
+}
+
+/// Reads most of a large value at 16 kB/s. At the end, the member still has the rest in its memory.
+async fn read_slowly(mut body: Incoming) -> hyper::Result<()> {
+    let mut total = 0;
+    while total < LARGE_LEN * 3 / 4 {
+        let len = body.frame().await.unwrap()?.into_data().unwrap().len();
+        total += len;
+        sleep(Duration::from_millis(len as u64 / 16)).await;
+    }
+    Ok(())
 }
 
 async fn put(api: &Connection, key: &str, value: String) {
@@ -129,6 +144,34 @@ async fn long_message_does_not_wait_for_the_timeout_of_unread_streams() {
     }
     // The timeout would have reset this stream first.
     read(&mut oldest[0], LARGE_LEN * 9 / 10).await;
+}
+
+#[tokio::test]
+#[ignore = "long: teams"]
+async fn long_message_does_not_wait_for_the_slow_readers_of_many_tokens() {
+    let site = Site::start(ProcessEnvironment::default(), "a").await;
+    let neighbour = Connection::open(site.client_port(), &create_token(&site.admin, "b").await).await;
+    put(&neighbour, "b/large", "x".repeat(LARGE_LEN)).await;
+    let (mut connections, mut bodies) = (Vec::new(), Vec::new());
+    for host in 100..200 {
+        let token = create_token(&site.admin, "a").await;
+        for _ in 0..4 {
+            let api = Connection::open_from(host, site.client_port(), &token).await;
+            bodies.extend(watch(&api, "a/", 1).await);
+            connections.push(api);
+        }
+    }
+    put(&connections[0], "a/large", "x".repeat(LARGE_LEN)).await;
+
+    let slow = select_ok(bodies.into_iter().map(|body| Box::pin(read_slowly(body))));
+    let healthy = async {
+        sleep(Duration::from_secs(5)).await;
+        read(&mut watch(&neighbour, "b/", 1).await[0], LARGE_LEN * 9 / 10).await;
+    };
+    tokio::select! {
+        ended = slow => panic!("the neighbour has waited for the slow readers: {:?}", ended.map(drop)),
+        () = healthy => {}
+    }
 }
 
 #[tokio::test]

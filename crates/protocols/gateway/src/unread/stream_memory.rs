@@ -3,10 +3,13 @@
 //! One change can cause thousands of messages. Beyond the limit, a long message waits before it is encoded, and evicts
 //! the messages of clients that do not read. An eviction resets the stream, and its client resumes the watch.
 
+mod reserve;
+
 use std::{
     collections::{HashMap, hash_map::Entry},
+    iter,
     net::SocketAddr,
-    sync::{Arc, Mutex, Weak},
+    sync::{Arc, Mutex, MutexGuard, Weak},
     time::Duration,
 };
 
@@ -15,6 +18,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{IDLE_SWEEPS_MAX, Recipient, SWEEP_INTERVAL, UnreadResponse, UnreadResponses, lock};
 use crate::{Error, Reason};
+use reserve::Reserve;
 
 /// Shorter messages never wait, so that changes and progress markers pass a caller's unread messages.
 const WAITING_LEN_MIN: usize = 32 << 10;
@@ -36,15 +40,15 @@ const GRACE_PERIOD: Duration = Duration::from_secs(3);
 /// Waiting messages share a list of candidates for this time, because a new list visits all unread responses.
 const CANDIDATES_AGE_MAX: Duration = Duration::from_millis(250);
 
-/// A caller with this many bytes gets no more of the reserve: about four of the longest values.
-const RESERVE_PER_CALLER: usize = 2 << 20;
+/// A message waits this long before it preempts a slow reader, because fast readers may free enough memory.
+const PREEMPTION_DELAY: Duration = Duration::from_millis(500);
 
 /// The limit of a member for messages of streams.
 #[derive(Debug)]
 pub(super) struct StreamMemory {
     shares: Arc<Shares>,
     /// For connections without an unread message. Without it, a few callers could occupy the limit by reading slowly.
-    reserve: Arc<Shares>,
+    reserve: Reserve,
     /// The number of unread messages of each connection that has any.
     by_connection: Mutex<HashMap<Option<SocketAddr>, usize>>,
     candidates: Mutex<Candidates>,
@@ -55,7 +59,14 @@ pub(super) struct StreamMemory {
 pub(super) struct StreamShare {
     memory: Arc<StreamMemory>,
     address: Option<SocketAddr>,
+    pool: Pool,
     _share: Share,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Pool {
+    Main,
+    Reserve,
 }
 
 /// The messages that may be evicted once they are stalled.
@@ -66,6 +77,8 @@ struct Candidates {
     messages: Vec<Weak<UnreadResponse>>,
     /// The number of stalled messages.
     by_caller: HashMap<CallerKey, usize>,
+    /// The messages that have used the reserve for the grace period. The youngest is the last.
+    overdue: Vec<Weak<UnreadResponse>>,
 }
 
 // === impl UnreadResponses ===
@@ -89,7 +102,9 @@ impl UnreadResponses {
                 let message = format!("this member has reached its limit of {reached}: {advice}");
                 return Err(Error::new(Reason::Overloaded, message));
             }
-            if !self.evict_for(recipient) {
+            let may_preempt = began.elapsed() >= PREEMPTION_DELAY;
+            let has_freed_memory = self.evict_for(recipient) || may_preempt && self.preempt_for(recipient, len);
+            if !has_freed_memory {
                 // Boxed, so that other streams do not have the memory of a timer.
                 Box::pin(sleep((began.elapsed() / 4).clamp(PAUSE_MIN, PAUSE_MAX))).await;
             }
@@ -99,10 +114,7 @@ impl UnreadResponses {
 
     /// Returns whether a stalled message was evicted. A caller never evicts a caller with fewer stalled messages.
     fn evict_for(&self, waiting: Recipient) -> bool {
-        let mut candidates = lock(&self.streams.candidates);
-        if candidates.listed_at.is_none_or(|at| at.elapsed() >= CANDIDATES_AGE_MAX) {
-            *candidates = self.list_candidates();
-        }
+        let mut candidates = self.candidates();
         let Some(victim) = candidates.peek() else {
             return false;
         };
@@ -118,11 +130,36 @@ impl UnreadResponses {
         true
     }
 
+    /// Returns whether a slow reader was evicted from the reserve, to make room for `len` bytes.
+    fn preempt_for(&self, waiting: Recipient, len: usize) -> bool {
+        if !self.streams.may_use_reserve(waiting, len) {
+            return false;
+        }
+        let Some(victim) = self.candidates().pop_overdue() else {
+            return false;
+        };
+        self.streams.reserve.exclude(victim.recipient);
+        victim.discard();
+        self.streams.shares.report(victim.recipient.caller);
+        true
+    }
+
+    fn candidates(&self) -> MutexGuard<'_, Candidates> {
+        let mut candidates = lock(&self.streams.candidates);
+        if candidates.listed_at.is_none_or(|at| at.elapsed() >= CANDIDATES_AGE_MAX) {
+            self.streams.reserve.remove_expired_exclusions();
+            *candidates = self.list_candidates();
+        }
+        candidates
+    }
+
     fn list_candidates(&self) -> Candidates {
         let mut messages = self.oldest_first();
-        messages.retain(|message| message.has_stream_share());
+        messages.retain(|message| message.pool().is_some());
+        let overdue = messages.iter().filter(|message| message.is_overdue());
         let mut candidates = Candidates {
             listed_at: Some(Instant::now()),
+            overdue: overdue.map(Arc::downgrade).collect(),
             ..Candidates::default()
         };
         for message in messages.iter().filter(|message| message.is_stalled()) {
@@ -155,6 +192,11 @@ impl Candidates {
         }
     }
 
+    /// Skips the messages that are complete.
+    fn pop_overdue(&mut self) -> Option<Arc<UnreadResponse>> {
+        iter::from_fn(|| self.overdue.pop()).find_map(|message| message.upgrade().filter(|it| it.is_overdue()))
+    }
+
     fn count_of_caller(&self, recipient: Recipient) -> usize {
         self.by_caller.get(&recipient.caller).copied().unwrap_or(0)
     }
@@ -163,9 +205,12 @@ impl Candidates {
 // === impl UnreadResponse ===
 
 impl UnreadResponse {
-    fn has_stream_share(&self) -> bool {
-        let state = self.state();
-        state.rest.as_ref().is_some_and(|rest| rest.stream_share.is_some())
+    fn pool(&self) -> Option<Pool> {
+        Some(self.state().rest.as_ref()?.stream_share.as_ref()?.pool)
+    }
+
+    fn is_overdue(&self) -> bool {
+        self.pool() == Some(Pool::Reserve) && self.began.elapsed() >= GRACE_PERIOD
     }
 
     /// A client that has been reading this message for some time is slow and not frozen, so it may pause that much longer.
@@ -179,10 +224,9 @@ impl UnreadResponse {
 
 impl StreamMemory {
     pub(super) fn new(len_max: usize, reports: &Arc<LimitReports>) -> Self {
-        let shares = |max| Arc::new(Shares::new(CallerLimit::UnreadResponses, max, Arc::clone(reports)));
         Self {
-            shares: shares(len_max),
-            reserve: shares(len_max / 4),
+            shares: Arc::new(Shares::new(CallerLimit::UnreadResponses, len_max, Arc::clone(reports))),
+            reserve: Reserve::new(len_max / 4, Arc::clone(reports)),
             by_connection: Mutex::default(),
             candidates: Mutex::default(),
         }
@@ -190,23 +234,29 @@ impl StreamMemory {
 
     /// Takes `len` bytes of the limit, unless the caller has reached its share.
     pub(super) fn acquire(self: &Arc<Self>, recipient: Recipient, len: usize) -> Option<StreamShare> {
-        let share = self.take_share(recipient, len).ok()?;
+        let (pool, share) = self.take_share(recipient, len).ok()?;
         *lock(&self.by_connection).entry(recipient.address).or_default() += 1;
         Some(StreamShare {
             memory: Arc::clone(self),
             address: recipient.address,
+            pool,
             _share: share,
         })
     }
 
-    fn take_share(&self, recipient: Recipient, len: usize) -> Result<Share, LimitReached> {
-        let caller = recipient.caller;
-        self.shares.acquire_unreported(caller, len).or_else(|reached| {
-            if self.count_of_connection(recipient) > 0 || self.reserve.used_by(caller) >= RESERVE_PER_CALLER {
-                return Err(reached);
+    fn take_share(&self, recipient: Recipient, len: usize) -> Result<(Pool, Share), LimitReached> {
+        match self.shares.acquire_unreported(recipient.caller, len) {
+            Ok(share) => Ok((Pool::Main, share)),
+            Err(reached) if self.may_use_reserve(recipient, len) => {
+                let share = self.reserve.acquire(recipient.caller, len).ok_or(reached)?;
+                Ok((Pool::Reserve, share))
             }
-            self.reserve.acquire_unreported(caller, len).or(Err(reached))
-        })
+            Err(reached) => Err(reached),
+        }
+    }
+
+    fn may_use_reserve(&self, recipient: Recipient, len: usize) -> bool {
+        self.count_of_connection(recipient) == 0 && self.reserve.admits(recipient, len)
     }
 
     fn count_of_connection(&self, recipient: Recipient) -> usize {

@@ -97,6 +97,49 @@ async fn slow_readers_are_not_evicted_and_leave_the_reserve_to_other_callers() {
     assert_eq!(evicted(&slow), 0);
 }
 
+/// The first 64 callers fill the main pool, and the last 16 callers fill the reserve.
+async fn fill_with_slow_callers(responses: &Arc<UnreadResponses>) -> Vec<Unread> {
+    let slow = hold(responses, (1..=80).map(|number| recipient(number, number)));
+    sleep(Duration::from_secs(3_600)).await;
+    read_piece(&slow);
+    slow
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_slow_callers_are_preempted_only_in_the_reserve() {
+    let responses = responses();
+    let slow = fill_with_slow_callers(&responses).await;
+    assert_eq!(wait(&responses, recipient(99, 99)).await, Some(0));
+    assert_eq!((evicted(&slow[..78]), evicted(&slow)), (0, 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn preempted_host_is_excluded_from_the_reserve_for_a_limited_time() {
+    let responses = responses();
+    let slow = fill_with_slow_callers(&responses).await;
+    wait(&responses, recipient(99, 99)).await.unwrap();
+    let reconnected = recipient(80, 100);
+    let other_host = Recipient {
+        address: Some(([127, 0, 0, 2], 100).into()),
+        ..reconnected
+    };
+    assert_eq!(wait(&responses, reconnected).await, None);
+    assert_eq!(wait(&responses, other_host).await, Some(0));
+    sleep(reserve::EXCLUSION_TIME).await;
+    assert_eq!(wait(&responses, reconnected).await, Some(0));
+    assert_eq!(evicted(&slow), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn message_that_cannot_use_the_reserve_preempts_nothing() {
+    let responses = responses();
+    let slow = fill_with_slow_callers(&responses).await;
+    for (recipient, len) in [(recipient(1, 1), LEN), (recipient(99, 99), 9 * LEN)] {
+        responses.wait_for_stream_memory(recipient, len).await.unwrap_err();
+    }
+    assert_eq!(evicted(&slow), 0);
+}
+
 #[tokio::test(start_paused = true)]
 async fn oldest_messages_survive_while_all_messages_seem_stalled() {
     let responses = responses();
