@@ -371,6 +371,20 @@ async fn status(member: &Member) -> ClusterResponse<Status> {
     member.wait_until("responds", READY_WITHIN, |_| true).await
 }
 
+/// Finds a member that has applied an entry beyond the log of its leader. Such members never reach the same revision.
+async fn find_lost_entry(cluster: &Cluster, earlier: &[ClusterResponse<Status>]) -> Option<String> {
+    let ahead = earlier.iter().max_by_key(|it| it.value.applied_index)?;
+    let position = earlier.iter().position(|it| it.value.role == Role::Leader)?;
+    // A new status, because the log may have grown between the earlier responses.
+    let leader = cluster.members()[position].status().await.ok()?;
+    let (applied, last) = (ahead.value.applied_index, leader.value.last_log_index);
+    (leader.value.role == Role::Leader
+        && leader.value.ready
+        && leader.header.term == ahead.header.term
+        && applied > last)
+        .then(|| format!("a member has applied the entry {applied}, but the log of the leader ends at {last}"))
+}
+
 /// Starts all members, and compares their state with `history`.
 async fn start_from_images(cluster: &Cluster, history: &History, term: Term) -> Result<(), String> {
     cluster.members().iter().for_each(Member::start);
@@ -383,6 +397,9 @@ async fn start_from_images(cluster: &Cluster, history: &History, term: Term) -> 
                 return Ok(Err(format!("member {} does not start: {last}", member.number())));
             }
             responses.push(member.status().await.map_err(|error| error.to_string())?);
+        }
+        if let Some(problem) = find_lost_entry(cluster, &responses).await {
+            return Ok(Err(problem));
         }
         let settled = |response: &ClusterResponse<Status>| {
             response.value.ready && response.header.revision == responses[0].header.revision
