@@ -184,7 +184,7 @@ class BaseWatch(Iterator[V]):
             if not is_current(data):
                 self._cluster.compare(member, None, 0)
             if confirmed_at is not None and time.monotonic() - max(confirmed_at, self._connected_at) > _STALENESS_MAX:
-                raise ConnectionError("the member has no contact with a quorum")
+                raise ConnectionError("the member has no contact with a quorum, or its events arrive late")
         if event.kind not in ("reset", "batch"):
             return False
         if data.get("part") == 0:
