@@ -89,7 +89,7 @@ impl Shares {
     /// Like [`Self::acquire`], for work that a failure does not refuse. Neither the log nor the metrics show it.
     pub fn acquire_unreported(self: &Arc<Self>, caller: CallerKey, amount: usize) -> Result<Share, LimitReached> {
         let (limit, max) = (self.limit, self.max);
-        let mut usage = self.usage();
+        let usage = self.usage();
         let free = max.saturating_sub(usage.total);
         if amount > free {
             return Err(LimitReached::Member { limit, max });
@@ -98,16 +98,25 @@ impl Shares {
         if used >= free.saturating_mul(FREE_MULTIPLE) {
             return Err(LimitReached::Caller { limit, used, caller });
         }
+        Ok(self.add(usage, caller, amount))
+    }
+
+    /// Takes `amount` even beyond the limit, for memory that is in use already.
+    pub fn overcommit(self: &Arc<Self>, caller: CallerKey, amount: usize) -> Share {
+        self.add(self.usage(), caller, amount)
+    }
+
+    fn add(self: &Arc<Self>, mut usage: MutexGuard<'_, Usage>, caller: CallerKey, amount: usize) -> Share {
         usage.total += amount;
         if amount > 0 {
-            usage.by_caller.insert(caller, used + amount);
+            *usage.by_caller.entry(caller).or_default() += amount;
         }
         drop(usage);
-        Ok(Share {
+        Share {
             shares: Arc::clone(self),
             caller,
             amount,
-        })
+        }
     }
 
     /// Shows in the log and the metrics that this limit has ended a request or a stream of `caller`.

@@ -288,6 +288,11 @@ impl Call {
         body.expect("messages of streams are never refused")
     }
 
+    /// Whether a stream may encode a message of `len` bytes without a wait.
+    pub fn has_stream_memory(&self, len: usize) -> bool {
+        self.unread_responses().has_stream_memory(self.recipient(), len)
+    }
+
     /// Waits until a stream may encode a message of `len` bytes. Fails if no memory becomes free.
     pub async fn wait_for_stream_memory(&self, len: usize) -> Result<(), Error> {
         self.unread_responses()

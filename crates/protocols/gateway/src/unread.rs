@@ -27,6 +27,8 @@ use tokio::time::{Instant, sleep};
 use crate::{Error, Reason};
 use stream_memory::{StreamMemory, StreamShare};
 
+pub use stream_memory::WAITING_LEN_MIN;
+
 /// The length of the first piece, and of responses that are not split: one HTTP/2 frame, the usual cost of a stream. It
 /// is one byte less, so that the flow-control window of a client never ends with a piece: a stream that waits for its
 /// window can be reset only between two pieces.
@@ -99,6 +101,7 @@ struct UnreadResponse {
     is_stream: bool,
     recipient: Recipient,
     began: Instant,
+    len: usize,
     state: Mutex<State>,
 }
 
@@ -190,6 +193,7 @@ impl UnreadResponses {
             is_stream,
             recipient,
             began,
+            len: rest.bytes.remaining(),
             state: Mutex::new(State {
                 rest: Some(rest),
                 is_sent: false,

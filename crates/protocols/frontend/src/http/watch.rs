@@ -15,7 +15,7 @@ use http::{
     header::{CACHE_CONTROL, CONTENT_TYPE},
 };
 use prost::Message as _;
-use quorate_gateway::Call;
+use quorate_gateway::{Call, WAITING_LEN_MIN};
 use quorate_model::InvalidValue;
 use quorate_proto::{
     convert::InvalidField,
@@ -64,6 +64,8 @@ struct EventStream {
     is_of_keys: bool,
     /// The revision to acknowledge as soon as its event has been sent.
     sent: Option<u64>,
+    /// A first message whose event must wait for memory, which the head of the response must not.
+    deferred: Option<Bytes>,
     call: Call,
     recent: RecentEvents,
 }
@@ -91,6 +93,7 @@ pub(super) async fn events(
         requests: sender,
         is_of_keys,
         sent: None,
+        deferred: None,
         call: http.call().clone(),
         recent: http.shared.recent_events.clone(),
     };
@@ -187,9 +190,13 @@ impl EventStream {
                 return Err(failure);
             }
             let is_first = parsed.kind() != "opened";
+            let event = self.translate(&message)?;
+            if self.must_wait(&message, &event) {
+                (self.deferred, self.sent) = (Some(message), None);
+                break;
+            }
             // The event counts as unread from now on, also if the connection never polls the body.
-            let text = self.translate(&message)?.text;
-            events.push(self.call.stream_message(text));
+            events.push(self.call.stream_message(event.text));
             if is_first {
                 break;
             }
@@ -214,9 +221,13 @@ impl EventStream {
                 // If the channel is full, a later one includes it.
                 let _full = events.requests.try_send(acknowledge);
             }
-            let event = match events.messages.message().await {
+            let message = match events.deferred.take() {
+                Some(message) => Ok(Some(message)),
+                None => events.messages.message().await,
+            };
+            let event = match message {
                 Ok(None) => return None,
-                Ok(Some(message)) => events.translate(&message),
+                Ok(Some(message)) => events.translate_within_limit(&message).await,
                 Err(status) => Err(status.into()),
             };
             Some(match event {
@@ -224,6 +235,22 @@ impl EventStream {
                 Err(failure) => (ended(&failure), None),
             })
         })
+    }
+
+    /// A long message has waited for memory already. A short message has not, and its JSON can be eight times as long.
+    fn must_wait(&self, message: &Bytes, event: &Event) -> bool {
+        message.len() < WAITING_LEN_MIN && !self.call.has_stream_memory(event.text.len())
+    }
+
+    async fn translate_within_limit(&mut self, message: &Bytes) -> Result<Event, Failure> {
+        let event = self.translate(message)?;
+        let len = event.text.len();
+        if !self.must_wait(message, &event) {
+            return Ok(event);
+        }
+        drop(event);
+        Box::pin(self.call.wait_for_stream_memory(len)).await?;
+        self.translate(message)
     }
 
     fn translate(&mut self, message: &Bytes) -> Result<Event, Failure> {

@@ -13,6 +13,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Buf as _;
 use quorate_registry::{CallerKey, CallerLimit, LimitReached, LimitReports, Share, Shares};
 use tokio::time::{Instant, sleep};
 
@@ -21,7 +22,10 @@ use crate::{Error, Reason};
 use reserve::Reserve;
 
 /// Shorter messages never wait, so that changes and progress markers pass a caller's unread messages.
-const WAITING_LEN_MIN: usize = 32 << 10;
+pub const WAITING_LEN_MIN: usize = 32 << 10;
+
+/// A message waits for this multiple of its length: room for the shorter messages that share its buffer.
+const ROOM_MULTIPLE: usize = 2;
 
 /// The longest wait of a message for memory. By then, the messages that were unread at its start are dropped.
 const WAIT_MAX: Duration = SWEEP_INTERVAL.saturating_mul(IDLE_SWEEPS_MAX + 1);
@@ -77,24 +81,25 @@ struct Candidates {
     messages: Vec<Weak<UnreadResponse>>,
     /// The number of stalled messages.
     by_caller: HashMap<CallerKey, usize>,
-    /// The messages that have used the reserve for the grace period. The youngest is the last.
+    /// The messages that have used the reserve for the grace period. The slowest to complete is the last.
     overdue: Vec<Weak<UnreadResponse>>,
 }
 
 // === impl UnreadResponses ===
 
 impl UnreadResponses {
+    /// Whether a message of `len` bytes needs no wait, because it is short or leaves room for a waiting message.
+    pub fn has_stream_memory(&self, recipient: Recipient, len: usize) -> bool {
+        len < WAITING_LEN_MIN || [(); 2].map(|()| self.streams.take_share(recipient, ROOM_MULTIPLE * len))[1].is_ok()
+    }
+
     /// Waits until a stream may encode a message of `len` bytes. The message counts from [`Self::hold`] on.
     pub async fn wait_for_stream_memory(&self, recipient: Recipient, len: usize) -> Result<(), Error> {
-        if len < WAITING_LEN_MIN {
+        if self.has_stream_memory(recipient, len) {
             return Ok(());
         }
-        // Room for the shorter messages that share its buffer, or for its translation to JSON.
-        let (len, began) = (2 * len, Instant::now());
-        let has_room_for_two = [(); 2].map(|()| self.streams.take_share(recipient, len))[1].is_ok();
-        if !has_room_for_two {
-            Box::pin(sleep(YIELD_TIME)).await;
-        }
+        let (len, began) = (ROOM_MULTIPLE * len, Instant::now());
+        Box::pin(sleep(YIELD_TIME)).await;
         while let Err(reached) = self.streams.take_share(recipient, len) {
             if began.elapsed() >= WAIT_MAX {
                 self.streams.shares.report(recipient.caller);
@@ -147,7 +152,7 @@ impl UnreadResponses {
     fn candidates(&self) -> MutexGuard<'_, Candidates> {
         let mut candidates = lock(&self.streams.candidates);
         if candidates.listed_at.is_none_or(|at| at.elapsed() >= CANDIDATES_AGE_MAX) {
-            self.streams.reserve.remove_expired_exclusions();
+            self.streams.reserve.forget_old_exclusions();
             *candidates = self.list_candidates();
         }
         candidates
@@ -156,10 +161,11 @@ impl UnreadResponses {
     fn list_candidates(&self) -> Candidates {
         let mut messages = self.oldest_first();
         messages.retain(|message| message.pool().is_some());
-        let overdue = messages.iter().filter(|message| message.is_overdue());
+        let mut overdue: Vec<_> = messages.iter().filter(|message| message.is_overdue()).collect();
+        overdue.sort_by_cached_key(|message| message.remaining_ms());
         let mut candidates = Candidates {
             listed_at: Some(Instant::now()),
-            overdue: overdue.map(Arc::downgrade).collect(),
+            overdue: overdue.into_iter().map(Arc::downgrade).collect(),
             ..Candidates::default()
         };
         for message in messages.iter().filter(|message| message.is_stalled()) {
@@ -213,6 +219,12 @@ impl UnreadResponse {
         self.pool() == Some(Pool::Reserve) && self.began.elapsed() >= GRACE_PERIOD
     }
 
+    /// An estimate from the speed so far.
+    fn remaining_ms(&self) -> u128 {
+        let unsent = self.state().rest.as_ref().map_or(0, |rest| rest.bytes.remaining());
+        self.began.elapsed().as_millis() * unsent as u128 / (self.len - unsent).max(1) as u128
+    }
+
     /// A client that has been reading this message for some time is slow and not frozen, so it may pause that much longer.
     fn is_stalled(&self) -> bool {
         let read_at = self.state().read_at;
@@ -234,7 +246,10 @@ impl StreamMemory {
 
     /// Takes `len` bytes of the limit, unless the caller has reached its share.
     pub(super) fn acquire(self: &Arc<Self>, recipient: Recipient, len: usize) -> Option<StreamShare> {
-        let (pool, share) = self.take_share(recipient, len).ok()?;
+        let (pool, share) = self
+            .take_share(recipient, len)
+            .ok()
+            .or_else(|| self.overcommit(recipient, len))?;
         *lock(&self.by_connection).entry(recipient.address).or_default() += 1;
         Some(StreamShare {
             memory: Arc::clone(self),
@@ -248,11 +263,22 @@ impl StreamMemory {
         match self.shares.acquire_unreported(recipient.caller, len) {
             Ok(share) => Ok((Pool::Main, share)),
             Err(reached) if self.may_use_reserve(recipient, len) => {
-                let share = self.reserve.acquire(recipient.caller, len).ok_or(reached)?;
-                Ok((Pool::Reserve, share))
+                let share = self.reserve.shares.acquire_unreported(recipient.caller, len);
+                Ok((Pool::Reserve, share.or(Err(reached))?))
             }
             Err(reached) => Err(reached),
         }
+    }
+
+    /// A translation to JSON can be longer than the room for which its message has waited. If the translation did not
+    /// count, all further messages would find the same room.
+    fn overcommit(&self, recipient: Recipient, len: usize) -> Option<(Pool, Share)> {
+        let (pool, _room) = self.take_share(recipient, ROOM_MULTIPLE * WAITING_LEN_MIN).ok()?;
+        let shares = match pool {
+            Pool::Main => &self.shares,
+            Pool::Reserve => &self.reserve.shares,
+        };
+        Some((pool, shares.overcommit(recipient.caller, len)))
     }
 
     fn may_use_reserve(&self, recipient: Recipient, len: usize) -> bool {

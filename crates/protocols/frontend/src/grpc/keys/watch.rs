@@ -113,8 +113,14 @@ impl ClientStream {
                     match update.map_err(status)? {
                         KeyWatchUpdate::Part(part) => {
                             let update = part_to_wire(&part);
-                            self.call.wait_for_stream_memory(update.encoded_len()).await?;
-                            return Ok(Some((update, self)));
+                            let len = update.encoded_len();
+                            if self.call.has_stream_memory(len) {
+                                return Ok(Some((update, self)));
+                            }
+                            // The update has a copy of each key, which no limit would count during the wait.
+                            drop(update);
+                            self.call.wait_for_stream_memory(len).await?;
+                            return Ok(Some((part_to_wire(&part), self)));
                         }
                         KeyWatchUpdate::Progress { epoch, revision, staleness } => {
                             return Ok(Some((progress_to_wire(epoch, revision, staleness), self)));

@@ -1,7 +1,7 @@
 //! The part of the stream memory that slow readers cannot occupy.
 //!
 //! The speed of a client is unknown before it reads. So any host may use the reserve until one of its messages is
-//! preempted. After that, the host waits for the main pool, where slow readers keep their streams.
+//! preempted. After that, the host can use only the main pool for a time, where slow readers keep their streams.
 
 use std::{
     collections::HashMap,
@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_registry::{CallerKey, CallerLimit, LimitReports, Share, Shares};
+use quorate_registry::{CallerKey, CallerLimit, LimitReports, Shares};
 use tokio::time::Instant;
 
 use crate::unread::{Recipient, lock};
@@ -18,10 +18,16 @@ use crate::unread::{Recipient, lock};
 /// A caller with this many bytes gets no more of the reserve: about four of the longest values.
 const LEN_PER_CALLER: usize = 2 << 20;
 
-/// Enough for a state of 15 MB at 400 kbit/s, whose transfer another preemption would restart.
-pub(super) const EXCLUSION_TIME: Duration = Duration::from_secs(300);
+/// The first exclusion of a host ends while its next message waits, because the host may have been slow only briefly.
+const EXCLUSION_MIN: Duration = Duration::from_secs(20);
 
-/// Limits the exclusions to about 2 MiB. Further hosts may be preempted repeatedly.
+/// Each further exclusion is longer by this factor.
+const EXCLUSION_GROWTH: u32 = 4;
+
+/// Enough for a state of 16 MB at 400 kbit/s, whose transfer another preemption would restart.
+const EXCLUSION_MAX: Duration = Duration::from_secs(320);
+
+/// Limits the exclusions to about 3 MiB. Further hosts may be preempted without a pause.
 const EXCLUDED_HOSTS_MAX: usize = 16_384;
 
 /// Has no port, because a preempted client may connect again.
@@ -30,8 +36,14 @@ type Host = (CallerKey, Option<IpAddr>);
 #[derive(Debug)]
 pub(super) struct Reserve {
     len_max: usize,
-    shares: Arc<Shares>,
-    excluded_at: Mutex<HashMap<Host, Instant>>,
+    pub(super) shares: Arc<Shares>,
+    exclusions: Mutex<HashMap<Host, Exclusion>>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Exclusion {
+    began: Instant,
+    duration: Duration,
 }
 
 // === impl Reserve ===
@@ -41,37 +53,41 @@ impl Reserve {
         Self {
             len_max,
             shares: Arc::new(Shares::new(CallerLimit::UnreadResponses, len_max, reports)),
-            excluded_at: Mutex::default(),
+            exclusions: Mutex::default(),
         }
     }
 
     /// Whether only the messages of other callers can keep `recipient` from getting `len` bytes.
     pub(super) fn admits(&self, recipient: Recipient, len: usize) -> bool {
         let used = self.shares.used_by(recipient.caller);
-        let excluded_at = lock(&self.excluded_at).get(&host_of(recipient)).copied();
-        used < LEN_PER_CALLER && used + len <= self.len_max && excluded_at.is_none_or(has_expired)
-    }
-
-    pub(super) fn acquire(&self, caller: CallerKey, len: usize) -> Option<Share> {
-        self.shares.acquire_unreported(caller, len).ok()
+        let exclusion = lock(&self.exclusions).get(&host_of(recipient)).copied();
+        used < LEN_PER_CALLER && used + len <= self.len_max && exclusion.is_none_or(Exclusion::has_ended)
     }
 
     pub(super) fn exclude(&self, recipient: Recipient) {
-        let mut excluded_at = lock(&self.excluded_at);
-        if excluded_at.len() < EXCLUDED_HOSTS_MAX {
-            excluded_at.insert(host_of(recipient), Instant::now());
-        }
+        let (host, began) = (host_of(recipient), Instant::now());
+        let mut exclusions = lock(&self.exclusions);
+        let duration = match exclusions.get(&host) {
+            Some(last) if last.has_ended() => EXCLUSION_MAX.min(last.duration * EXCLUSION_GROWTH),
+            None if exclusions.len() < EXCLUDED_HOSTS_MAX => EXCLUSION_MIN,
+            Some(_) | None => return,
+        };
+        exclusions.insert(host, Exclusion { began, duration });
     }
 
-    pub(super) fn remove_expired_exclusions(&self) {
-        lock(&self.excluded_at).retain(|_, at| !has_expired(*at));
+    pub(super) fn forget_old_exclusions(&self) {
+        lock(&self.exclusions).retain(|_, exclusion| exclusion.began.elapsed() < exclusion.duration + EXCLUSION_MAX);
+    }
+}
+
+// === impl Exclusion ===
+
+impl Exclusion {
+    fn has_ended(self) -> bool {
+        self.began.elapsed() >= self.duration
     }
 }
 
 fn host_of(recipient: Recipient) -> Host {
     (recipient.caller, recipient.address.map(|address| address.ip()))
-}
-
-fn has_expired(excluded_at: Instant) -> bool {
-    excluded_at.elapsed() >= EXCLUSION_TIME
 }

@@ -114,6 +114,15 @@ async fn many_slow_callers_are_preempted_only_in_the_reserve() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn fastest_reader_in_the_reserve_is_not_preempted() {
+    let responses = responses();
+    let slow = fill_with_slow_callers(&responses).await;
+    read_piece(&slow[79..]);
+    wait(&responses, recipient(99, 99)).await.unwrap();
+    assert_eq!((evicted(&slow[79..]), evicted(&slow)), (0, 2));
+}
+
+#[tokio::test(start_paused = true)]
 async fn preempted_host_is_excluded_from_the_reserve_for_a_limited_time() {
     let responses = responses();
     let slow = fill_with_slow_callers(&responses).await;
@@ -123,11 +132,43 @@ async fn preempted_host_is_excluded_from_the_reserve_for_a_limited_time() {
         address: Some(([127, 0, 0, 2], 100).into()),
         ..reconnected
     };
-    assert_eq!(wait(&responses, reconnected).await, None);
     assert_eq!(wait(&responses, other_host).await, Some(0));
-    sleep(reserve::EXCLUSION_TIME).await;
-    assert_eq!(wait(&responses, reconnected).await, Some(0));
+    assert!(matches!(wait(&responses, reconnected).await, Some(19 | 20)));
     assert_eq!(evicted(&slow), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn exclusions_grow_until_the_host_is_forgotten() {
+    let (reserve, host) = (Reserve::new(LEN, Arc::default()), recipient(1, 1));
+    for (pause, expected) in [(0, 20), (0, 80), (300, 320), (0, 320), (320, 20)] {
+        sleep(Duration::from_secs(pause)).await;
+        reserve.forget_old_exclusions();
+        // Two messages of the host are preempted together.
+        reserve.exclude(host);
+        reserve.exclude(host);
+        let began = Instant::now();
+        while !reserve.admits(host, LEN) {
+            sleep(Duration::from_secs(1)).await;
+        }
+        assert_eq!(began.elapsed().as_secs(), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn translation_that_is_longer_than_its_room_counts() {
+    let responses = responses();
+    let translation = Bytes::from(vec![0; 11 * LEN]);
+    let recipients = (0..100).map(|number| recipient(number, number));
+    let messages: Vec<_> = recipients
+        .take_while(|recipient| responses.has_stream_memory(*recipient, LEN))
+        .map(|recipient| {
+            responses
+                .hold(recipient, translation.clone(), Bytes::new(), true)
+                .unwrap()
+        })
+        .collect();
+    // Each pool has one translation beyond its limit.
+    assert_eq!(messages.len(), 6 + 2);
 }
 
 #[tokio::test(start_paused = true)]
