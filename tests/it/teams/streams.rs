@@ -1,11 +1,12 @@
 //! Streams whose messages are not read.
 
-use std::{fs, net::IpAddr, time::Duration};
+use std::{fs, net::IpAddr, ops::Range, time::Duration};
 
 use bytes::{BufMut as _, Bytes};
+use envoy_types::pb::envoy::service::discovery::v3::DiscoveryRequest;
 use futures::{
-    StreamExt as _, TryStreamExt as _,
-    future::{select_ok, try_join_all},
+    FutureExt as _, StreamExt as _, TryStreamExt as _,
+    future::{join_all, select_ok},
     stream,
 };
 use http_body_util::BodyExt as _;
@@ -20,6 +21,11 @@ use super::{
     Site,
     connection::{Connection, complete, stalled},
     create_token,
+    stored::batch,
+};
+use crate::{
+    grpc_api::wire,
+    xds::client::{Ads, ENDPOINTS, node},
 };
 
 /// The streams on one connection, which has at most 256 watches.
@@ -37,22 +43,28 @@ async fn watch(api: &Connection, prefix: &str, count: usize) -> Vec<Incoming> {
     let request = WatchKeysRequest {
         request: Some(watch_keys_request::Request::Start(start)),
     };
+    let opened = (0..count).map(|_| open_stream(api, "POST /quorate.registry.v1.Keys/WatchKeys", &request));
+    join_all(opened).await
+}
+
+/// Sends the first request of a gRPC stream, and reads one frame.
+async fn open_stream(api: &Connection, line: &str, request: &impl Message) -> Incoming {
     let mut message = vec![0];
     message.put_u32(request.encoded_len().try_into().unwrap());
     request.encode_raw(&mut message);
-    let opened = (0..count).map(async |_| {
-        let (line, grpc) = (
-            "POST /quorate.registry.v1.Keys/WatchKeys",
-            ("content-type", "application/grpc"),
-        );
-        let response = api
-            .begin(line, &[grpc], stalled(Some(Bytes::from(message.clone()))))
-            .await;
-        let mut body = response?.into_body();
-        read(&mut body, 1).await;
-        hyper::Result::Ok(body)
-    });
-    try_join_all(opened).await.unwrap()
+    let headers = [("content-type", "application/grpc")];
+    let response = api.begin(line, &headers, stalled(Some(Bytes::from(message)))).await;
+    let mut body = response.unwrap().into_body();
+    read(&mut body, 1).await;
+    body
+}
+
+async fn register(api: &Connection, ports: Range<u16>) {
+    let item = |port: u16| {
+        let endpoints = json!([{"address": "127.9.9.9", "port": port}]);
+        json!({"register": {"service": "a-web", "id": port.to_string(), "endpoints": endpoints}})
+    };
+    batch(api, ports.map(item).collect()).await;
 }
 
 /// Reads at least `len` bytes.
@@ -72,6 +84,27 @@ async fn read_slowly(mut body: Incoming) -> hyper::Result<()> {
         sleep(Duration::from_millis(len as u64 / 16)).await;
     }
     Ok(())
+}
+
+/// Opens enough watches that a large value fills the share and the reserve of the team.
+async fn watch_beyond_the_share(site: &Site) -> (Vec<Connection>, Vec<Incoming>) {
+    let (mut connections, mut bodies) = (Vec::new(), Vec::new());
+    for _ in 0..STREAMS {
+        let api = site.native().await;
+        bodies.extend(watch(&api, "a/", 1).await);
+        connections.push(api);
+    }
+    (connections, bodies)
+}
+
+/// Sends a large value to the watches. `work` must end before any of them has read the value.
+async fn beside_slow_readers<T>(site: &Site, watches: Vec<Incoming>, work: impl Future<Output = T>) -> T {
+    put(&site.native().await, "a/large", "x".repeat(LARGE_LEN)).await;
+    let slow = select_ok(watches.into_iter().map(|body| Box::pin(read_slowly(body))));
+    tokio::select! {
+        ended = slow => panic!("the slow readers have ended first: {:?}", ended.map(drop)),
+        result = sleep(Duration::from_secs(5)).then(|()| work) => result,
+    }
 }
 
 async fn put(api: &Connection, key: &str, value: String) {
@@ -161,17 +194,75 @@ async fn long_message_does_not_wait_for_the_slow_readers_of_many_tokens() {
             connections.push(api);
         }
     }
-    put(&connections[0], "a/large", "x".repeat(LARGE_LEN)).await;
+    let healthy = async { read(&mut watch(&neighbour, "b/", 1).await[0], LARGE_LEN * 9 / 10).await };
+    beside_slow_readers(&site, bodies, healthy).await;
+}
 
-    let slow = select_ok(bodies.into_iter().map(|body| Box::pin(read_slowly(body))));
-    let healthy = async {
-        sleep(Duration::from_secs(5)).await;
-        read(&mut watch(&neighbour, "b/", 1).await[0], LARGE_LEN * 9 / 10).await;
+#[tokio::test]
+#[ignore = "long: teams"]
+async fn endpoints_of_xds_do_not_wait_for_stream_memory() {
+    let site = Site::start(ProcessEnvironment::default(), "a").await;
+    let names: Vec<_> = (0..500)
+        .map(|tag| format!("a-web.service.{tag:0290}.tag.quorate"))
+        .collect();
+    let (_connections, bodies) = watch_beyond_the_share(&site).await;
+    let proxy = async {
+        let channel = wire::channel(site.cluster.member(1)).await;
+        let mut stream = Ads::new(channel, true, node("proxy", &[]), Some(&site.token));
+        stream.subscribe(ENDPOINTS, &names);
+        let mut received = 0;
+        while received < names.len() {
+            received += stream.accept().await.resources.len();
+        }
     };
-    tokio::select! {
-        ended = slow => panic!("the neighbour has waited for the slow readers: {:?}", ended.map(drop)),
-        () = healthy => {}
+    beside_slow_readers(&site, bodies, Box::pin(proxy)).await;
+}
+
+#[tokio::test]
+#[ignore = "long: teams"]
+async fn drain_waits_for_an_evicted_xds_client() {
+    let site = Site::start(ProcessEnvironment::default(), "a").await;
+    let (proxy, frozen) = (site.native().await, site.native().await);
+    for first in (1..5_000).step_by(250) {
+        register(&proxy, first..first + 250).await;
     }
+    put(&frozen, "a/large", "x".repeat(LARGE_LEN)).await;
+    let request = DiscoveryRequest {
+        node: Some(node("proxy", &[])),
+        type_url: ENDPOINTS.to_owned(),
+        resource_names: vec!["a-web".to_owned()],
+        ..Default::default()
+    };
+    let line = "POST /envoy.service.discovery.v3.AggregatedDiscoveryService/StreamAggregatedResources";
+    let evicted = open_stream(&proxy, line, &request).await;
+    let _unread = watch(&frozen, "a/", STREAMS).await;
+
+    // The eviction comes within 30 s. The requests keep the connection from counting as silent.
+    for _ in 0..80 {
+        let line = "POST /v1/services/a-web/instances/1/drain?propagate.timeoutMs=500";
+        let drained = proxy.call((line.to_owned(), json!({}))).await;
+        assert_eq!(drained["propagation"]["laggardCount"], 1, "{drained}");
+    }
+    timeout(SETTLED_WITHIN, evicted.collect()).await.unwrap().unwrap_err();
+}
+
+#[tokio::test]
+#[ignore = "long: teams"]
+async fn long_event_of_a_short_message_waits_for_stream_memory() {
+    let site = Site::start(ProcessEnvironment::default(), "a").await;
+    let api = site.native().await;
+    register(&api, 1..201).await;
+    let (_connections, bodies) = watch_beyond_the_share(&site).await;
+    let opening = async {
+        let response = api.begin("GET /v1/watch?service=a-web", &[], complete("")).await;
+        let mut events = response.unwrap().into_body();
+        timeout(Duration::from_secs(2), read(&mut events, 10_000))
+            .await
+            .unwrap_err();
+        events
+    };
+    let mut events = beside_slow_readers(&site, bodies, opening).await;
+    read(&mut events, 40_000).await;
 }
 
 #[tokio::test]

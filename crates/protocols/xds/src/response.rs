@@ -33,6 +33,8 @@ pub(crate) struct Response {
     /// By name, each with the hash of its content.
     resources: BTreeMap<String, (u64, Vec<u8>)>,
     pub(crate) len: usize,
+    /// Whether the member has no memory for a longer response.
+    pub(crate) lacks_memory: bool,
     pub(crate) removed: Vec<String>,
     /// Follows the version in state of the world, which gRPC uses.
     pub(crate) version_suffix: String,
@@ -68,6 +70,7 @@ impl Response {
             version,
             resources: BTreeMap::new(),
             len: 0,
+            lacks_memory: false,
             removed: Vec::new(),
             version_suffix: String::new(),
         }
@@ -85,7 +88,7 @@ impl Response {
     }
 
     pub(crate) fn is_full(&self) -> bool {
-        self.len >= FULL_LEN
+        self.len >= FULL_LEN || self.lacks_memory
     }
 
     pub(crate) fn encode(self, variant: Variant, nonce: String) -> Bytes {

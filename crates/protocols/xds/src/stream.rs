@@ -4,7 +4,12 @@ mod absence;
 mod requests;
 mod responses;
 
-use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    mem,
+    sync::{Arc, atomic::AtomicBool},
+    time::Duration,
+};
 
 use axum::body::Body;
 use futures::future::OptionFuture;
@@ -56,6 +61,8 @@ pub(crate) struct Stream {
     /// The first request, until it is handled.
     first: Option<Box<Request>>,
     connection: ClientConnection,
+    /// Whether the stream ends for lack of memory. Shared with the response body, in which an eviction shows.
+    pub(crate) is_evicted: Arc<AtomicBool>,
     session: Arc<ProxySession>,
     session_id: Option<SessionId>,
     /// The name of the client among the callers of services: its cluster, or else its node.
@@ -151,6 +158,7 @@ impl Stream {
             messages,
             first: Some(Box::new(first)),
             connection,
+            is_evicted: Arc::default(),
             session: Arc::new(session),
             session_id,
             client_id: node.client_id(),

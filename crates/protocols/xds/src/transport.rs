@@ -3,11 +3,14 @@
 //! The codec of tonic is not used: its buffers keep the size of the longest message, and the first request of Envoy has
 //! 61 KB.
 
-use std::future::ready;
+use std::{
+    future::ready,
+    sync::{Arc, atomic::Ordering},
+};
 
 use axum::{body::Body, response::Response};
 use bytes::{Buf as _, BufMut as _, Bytes};
-use futures::{StreamExt as _, stream};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::{HeaderMap, HeaderValue, header::CONTENT_TYPE};
 use http_body_util::{BodyExt as _, BodyStream, StreamBody};
 use hyper::body::Frame;
@@ -116,6 +119,7 @@ pub(crate) fn encode(message: &impl prost::Message) -> Bytes {
 
 /// The response with the messages of a stream, and its status.
 pub(crate) fn response(stream: Box<Stream>) -> Response {
+    let is_evicted = Arc::clone(&stream.is_evicted);
     let bodies = stream::unfold(Some(stream), |stream| async move {
         let mut stream = stream?;
         Some(match stream.next().await {
@@ -127,7 +131,10 @@ pub(crate) fn response(stream: Box<Stream>) -> Response {
             }
         })
     });
-    let mut response = Response::new(Body::new(StreamBody::new(bodies.flat_map(BodyStream::new))));
+    let frames = bodies
+        .flat_map(BodyStream::new)
+        .inspect_err(move |_| is_evicted.store(true, Ordering::Relaxed));
+    let mut response = Response::new(Body::new(StreamBody::new(frames)));
     (response.headers_mut()).insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
     response
 }

@@ -1,9 +1,12 @@
-//! Keeps the session of a stream that has ended while its client was silent.
+//! Keeps the session of a stream that has ended while its client was silent, or for lack of memory.
 //!
 //! Such a client may be cut off and still call its last endpoints, so barriers have to name it until it returns, or
 //! an operator dismisses it.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use quorate_gateway::{ClientConnection, Error, Reason};
 use tokio::{
@@ -15,6 +18,9 @@ use super::Stream;
 
 /// A client that has sent data this shortly before the end of its stream knows of the end.
 const HEARD_WITHIN: Duration = Duration::from_secs(1);
+
+/// The wait for the return of an evicted client: the longest backoff of gRPC, with its jitter.
+const EVICTED_WAIT: Duration = Duration::from_secs(150);
 
 /// The approximate memory of a session without its names.
 const SESSION_LEN: usize = 4 << 10;
@@ -33,8 +39,11 @@ impl Stream {
 impl Drop for Stream {
     fn drop(&mut self) {
         let (connection, ended_at) = (self.connection.clone(), Instant::now());
-        let is_silent = move || connection.silence() > ended_at.elapsed() + HEARD_WITHIN;
-        let Some(runtime) = Handle::try_current().ok().filter(|_| is_silent()) else {
+        let is_evicted = self.is_evicted.load(Ordering::Relaxed);
+        let is_missing = move || {
+            connection.silence() > ended_at.elapsed() + HEARD_WITHIN || is_evicted && ended_at.elapsed() < EVICTED_WAIT
+        };
+        let Some(runtime) = Handle::try_current().ok().filter(|_| is_missing()) else {
             return;
         };
         let memory = SESSION_LEN + self.names.as_ref().map_or(0, |(len, _)| *len);
@@ -42,13 +51,17 @@ impl Drop for Stream {
             return;
         };
         self.session.mark_absent();
-        let problem =
-            "the client has fallen silent: --wait names the client until it returns, or `quorate xds dismiss`";
-        self.session.report_problem(problem.to_owned());
+        let cause = if is_evicted {
+            "the member had no memory for the stream"
+        } else {
+            "the client has fallen silent"
+        };
+        let problem = format!("{cause}: --wait names the client until it returns, or `quorate xds dismiss`");
+        self.session.report_problem(problem);
         let session = Arc::clone(&self.session);
         // Also during a stop, after which the member stores the clients that are still silent.
         runtime.spawn(async move {
-            while is_silent() && !session.has_successor() && session.is_awaited() {
+            while is_missing() && !session.has_successor() && session.is_awaited() {
                 sleep(CHECK_INTERVAL).await;
             }
             drop(share);

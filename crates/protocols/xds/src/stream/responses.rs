@@ -1,6 +1,10 @@
 //! Builds the responses of a stream.
 
-use std::{mem, sync::Arc, time::Duration};
+use std::{
+    mem,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use axum::body::Body;
 use quorate_gateway::Error;
@@ -145,11 +149,12 @@ impl Stream {
             if list.pending_since.is_some_and(|since| self.defer(&name, since)) {
                 tracing::trace!(name = &*name.text, "the endpoints wait for the lookup of a host name");
             } else if self.subscriptions(Kind::Endpoints).offer(&name, list.hash) {
-                self.call
-                    .wait_for_stream_memory(response.len + list.localities.encoded_len())
-                    .await?;
+                let waited = self.call.wait_for_stream_memory(list.localities.encoded_len()).await;
+                waited.inspect_err(|_| self.is_evicted.store(true, Ordering::Relaxed))?;
                 let resource = self.layout.resource(&name.text, &list.localities, &mut self.slots);
                 response.push(&name.text, list.hash, list.revision, resource);
+                // Several short responses need no wait, after which Envoy might start without endpoints.
+                response.lacks_memory = !self.call.has_stream_memory(response.len);
             } else {
                 unchanged.push(name);
             }
