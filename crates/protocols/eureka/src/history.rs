@@ -1,8 +1,8 @@
-//! The last change of each instance that has changed recently.
+//! The last change of each instance that has changed recently, and the removals before these changes.
 
 use std::{sync::Arc, time::Duration};
 
-use imbl::OrdMap;
+use imbl::{OrdMap, Vector};
 use quorate_model::InstanceKey;
 
 use crate::catalog::Entry;
@@ -12,6 +12,12 @@ pub(crate) const RETENTION: Duration = Duration::from_secs(180);
 
 /// The most changes. A delta with more would be longer than most catalogs.
 pub(crate) const CHANGES_MAX: usize = 16_384;
+
+/// How long full deltas contain a removal. A client with the default interval gets six of them in this time.
+pub(crate) const REMOVAL_RETENTION: Duration = Duration::from_secs(3_600);
+
+/// The most removals that are no longer recent changes. They add about 1 MiB to a full delta.
+pub(crate) const EARLIER_REMOVALS_MAX: usize = 1_024;
 
 /// The kinds of changes, in their order in a delta. The Node.js client identifies an instance by its host and port, and
 /// would take a later removal for that of its successor.
@@ -40,6 +46,8 @@ pub(crate) struct History {
     last_number: u64,
     /// The time of the newest change that was dropped while it was recent.
     dropped_at: Option<Duration>,
+    /// The removals that have left `changes`, oldest first.
+    earlier_removals: Vector<Change>,
 }
 
 // === impl Action ===
@@ -79,6 +87,9 @@ impl History {
         while self.changes.get_min().is_some_and(|(_, change)| is_old(change.at)) {
             has_expired |= self.pop_oldest().is_some();
         }
+        while (self.earlier_removals.front()).is_some_and(|removal| removal.at + REMOVAL_RETENTION <= now) {
+            has_expired |= self.earlier_removals.pop_front().is_some();
+        }
         has_expired
     }
 
@@ -86,11 +97,24 @@ impl History {
         let number = self.changes.get_min()?.0;
         let oldest = self.changes.remove(&number)?;
         self.numbers.remove(oldest.entry.key());
-        Some(oldest.at)
+        let at = oldest.at;
+        if oldest.action == Action::Deleted {
+            if self.earlier_removals.len() == EARLIER_REMOVALS_MAX {
+                self.earlier_removals.pop_front();
+            }
+            self.earlier_removals.push_back(oldest);
+        }
+        Some(at)
     }
 
     pub(crate) fn changes(&self) -> impl Iterator<Item = &Change> {
         self.changes.values()
+    }
+
+    /// The last data of removed instances, newest first. An instance may have returned since an earlier removal.
+    pub(crate) fn removals(&self) -> impl Iterator<Item = &Entry> {
+        let changes = self.earlier_removals.iter().chain(self.changes.values()).rev();
+        changes.filter(|it| it.action == Action::Deleted).map(|it| &*it.entry)
     }
 
     /// Whether it contains all recent changes.

@@ -12,7 +12,7 @@ use crate::{
     history::Action,
     names,
     refusal::Refusal,
-    writer::{Encoding, Writer},
+    writer::{Encoding, Format, Writer},
 };
 
 /// The longest response, in bytes: half of the limit of unread responses, and some 70,000 instances without gzip.
@@ -20,6 +20,12 @@ const RESPONSE_LEN_MAX: usize = 64 << 20;
 
 /// The longest delta without compression, in bytes. Removed instances could otherwise fill it without a limit.
 pub(crate) const DELTA_LEN_MAX: usize = 16 << 20;
+
+/// The approximate length of the removals in a full delta, in bytes. No quota limits removed instances.
+pub(crate) const REMOVALS_LEN_MAX: usize = 4 << 20;
+
+/// The approximate length of the fields that every instance has, in bytes.
+const ROW_LEN: usize = 1_024;
 
 /// The end of a hash that matches no catalog, because no instance has such a status.
 const REFRESH: &str = "REFRESH_1_";
@@ -29,7 +35,7 @@ const REFRESH: &str = "REFRESH_1_";
 pub(crate) enum Subject {
     Applications,
     Delta {
-        forces_refresh: bool,
+        repairs_cache: bool,
     },
     Application(String),
     /// The VIP is in upper case.
@@ -61,38 +67,18 @@ impl Query {
     pub(crate) fn encode(&self, catalog: &Catalog) -> Result<Vec<u8>, Refusal> {
         let (readable, mut writer) = (&self.readable, Writer::new(self.encoding));
         let mut visible = catalog.visible(readable);
+        // The Python client skips a delta with the version and the hash of the previous one.
+        let version = catalog.revision.get().to_string();
         match &self.subject {
             Subject::Applications => {
-                write_applications(
-                    &mut writer,
-                    catalog,
-                    &hash(catalog.visible(readable)),
-                    &rows(visible),
-                    RESPONSE_FITS,
-                );
+                let hash = hash(catalog.visible(readable));
+                write_applications(&mut writer, &version, &hash, &rows(visible), RESPONSE_FITS);
             }
-            Subject::Delta { forces_refresh } => {
-                let hash = hash(visible);
-                let refresh = format!("{hash}{REFRESH}");
-                if catalog.history.is_complete() {
-                    let hash = if *forces_refresh { &refresh } else { &hash };
-                    write_applications(&mut writer, catalog, hash, &changes(catalog, readable), DELTA_FITS);
-                }
-                // A delta is never refused, because some clients would then keep their cache.
-                if !catalog.history.is_complete() || !DELTA_FITS(&writer) {
-                    writer = Writer::new(self.encoding);
-                    write_applications(&mut writer, catalog, &refresh, &[], DELTA_FITS);
-                }
-            }
+            Subject::Delta { repairs_cache } => return Ok(self.encode_delta(catalog, &version, *repairs_cache)),
             Subject::Vip { vip, is_secure } => {
                 let rows = rows(visible.filter(|entry| has_vip(entry, vip, *is_secure)));
-                write_applications(
-                    &mut writer,
-                    catalog,
-                    &hash(rows.iter().map(|row| row.0)),
-                    &rows,
-                    RESPONSE_FITS,
-                );
+                let hash = hash(rows.iter().map(|row| row.0));
+                write_applications(&mut writer, &version, &hash, &rows, RESPONSE_FITS);
             }
             Subject::Application(app) => {
                 let rows = rows(catalog.application(app, readable));
@@ -114,6 +100,39 @@ impl Query {
             return Err(Refusal::new(Reason::LimitExceeded, text));
         }
         Ok(writer.finish())
+    }
+
+    /// A delta is never refused, because some clients would then keep their cache.
+    ///
+    /// JSON repairs a cache with a hash that cannot match, and XML with a full delta: the Python client, which reads XML,
+    /// deadlocks if the hash differs in its first response after a failed request.
+    fn encode_delta(&self, catalog: &Catalog, version: &str, repairs_cache: bool) -> Vec<u8> {
+        let hash = hash(catalog.visible(&self.readable));
+        let refresh = format!("{hash}{REFRESH}");
+        let write = |version: &str, hash: &str, rows: &[Row<'_>], fits: Fits| {
+            let mut writer = Writer::new(self.encoding);
+            write_applications(&mut writer, version, hash, rows, fits);
+            writer
+        };
+        let recent = |hash: &str| {
+            let rows = catalog
+                .history
+                .is_complete()
+                .then(|| changes(catalog, &self.readable))?;
+            Some(write(version, hash, &rows, DELTA_FITS)).filter(DELTA_FITS)
+        };
+        let full = || {
+            // No other delta has a negative version, so the Python client does not skip this one.
+            let (version, rows) = (format!("-{version}"), full_delta(catalog, &self.readable));
+            Some(write(&version, &hash, &rows, RESPONSE_FITS)).filter(RESPONSE_FITS)
+        };
+        let writer = match (self.encoding.format, repairs_cache) {
+            (Format::Json, false) => recent(&hash),
+            (Format::Json, true) => recent(&refresh),
+            (Format::Xml, false) => recent(&hash).or_else(full),
+            (Format::Xml, true) => full(),
+        };
+        (writer.unwrap_or_else(|| write(version, &refresh, &[], DELTA_FITS))).finish()
     }
 }
 
@@ -139,7 +158,25 @@ fn changes<'a>(catalog: &'a Catalog, readable: &ReadableServices) -> Vec<Row<'a>
         };
         rows.insert(&change.entry.name, row);
     }
-    let mut rows: Vec<Row<'_>> = rows.into_values().collect();
+    in_delta_order(rows.into_values().collect())
+}
+
+/// All instances and the latest removals. A client that retains any other instance computes another hash.
+fn full_delta<'a>(catalog: &'a Catalog, readable: &'a ReadableServices) -> Vec<Row<'a>> {
+    let is_absent = |entry: &&Entry| entry.is_in(readable) && catalog.get(&entry.name, readable).is_none();
+    let (mut removals, mut len) = (BTreeMap::new(), 0);
+    for entry in catalog.history.removals().filter(is_absent) {
+        len += ROW_LEN + entry.instance.spec().encoded_len();
+        if len > REMOVALS_LEN_MAX {
+            break;
+        }
+        removals.entry(&entry.name).or_insert((entry, Action::Deleted));
+    }
+    let current = catalog.visible(readable).map(|entry| (entry, Action::Modified));
+    in_delta_order(current.chain(removals.into_values()).collect())
+}
+
+fn in_delta_order(mut rows: Vec<Row<'_>>) -> Vec<Row<'_>> {
     rows.sort_by_key(|(entry, action)| (&entry.name.app, *action));
     rows
 }
@@ -166,10 +203,9 @@ fn has_vip(entry: &Entry, vip: &str, is_secure: bool) -> bool {
     }
 }
 
-fn write_applications(writer: &mut Writer, catalog: &Catalog, hash: &str, rows: &[Row<'_>], fits: Fits) {
+fn write_applications(writer: &mut Writer, version: &str, hash: &str, rows: &[Row<'_>], fits: Fits) {
     writer.object("applications", |writer| {
-        // The Python client skips a delta with the version and the hash of the previous one.
-        writer.text("versions__delta", &catalog.revision.get().to_string());
+        writer.text("versions__delta", version);
         writer.text("apps__hashcode", hash);
         let applications = rows.chunk_by(|one, next| one.0.name.app == next.0.name.app);
         writer.list("application", applications, |writer, rows| {

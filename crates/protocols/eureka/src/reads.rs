@@ -19,8 +19,8 @@ use crate::{
     writer::{Encoding, Format},
 };
 
-/// One of this many deltas makes its client fetch everything. A hash only counts, so it misses a replaced instance.
-const REFRESH_INTERVAL: u32 = 20;
+/// One of this many deltas repairs the cache of its client. A hash only counts, so it misses a replaced instance.
+const REPAIR_INTERVAL: u32 = 20;
 
 /// How long a request waits for a member that has just started. Its client then tries the next one.
 const CATCH_UP_TIME: Duration = Duration::from_secs(2);
@@ -35,8 +35,8 @@ pub(crate) async fn applications(request: &Request<'_>) -> Result<Response, Refu
 pub(crate) async fn delta(request: &Request<'_>) -> Result<Response, Refusal> {
     request.call.registry().count_reader(&NamespaceName::default());
     let random = &request.shared.random;
-    let forces_refresh = (random.lock().unwrap_or_else(PoisonError::into_inner)).random_ratio(1, REFRESH_INTERVAL);
-    list(request, Subject::Delta { forces_refresh }).await
+    let repairs_cache = (random.lock().unwrap_or_else(PoisonError::into_inner)).random_ratio(1, REPAIR_INTERVAL);
+    list(request, Subject::Delta { repairs_cache }).await
 }
 
 /// `GET vips/VIP` and `GET svips/VIP`

@@ -15,7 +15,7 @@ const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/it/eureka/programs")
 
 const PROMETHEUS: &str = "/usr/bin/prometheus";
 
-/// A wrong cache needs a delta with a hash that cannot match. This time is enough for 300 deltas.
+/// One of 20 deltas repairs a wrong cache. This time is enough for 300 deltas.
 const CACHED_WITHIN: Duration = Duration::from_secs(180);
 
 /// The time between two samples, which leaves the processors to the programs.
@@ -28,6 +28,8 @@ pub(super) const DURATION_S: u64 = 10;
 #[derive(Default)]
 pub(super) struct Settings<'a> {
     pub(super) members: Vec<SocketAddr>,
+    /// The address that the Python client uses instead of `members`.
+    pub(super) python_proxy: Option<SocketAddr>,
     pub(super) token: Option<&'a str>,
     /// The file with the certificate authority, if they use TLS.
     pub(super) authority: Option<&'a Path>,
@@ -56,10 +58,13 @@ pub(super) fn is_installed() -> bool {
 // === impl Settings ===
 
 impl Settings<'_> {
-    fn urls(&self, credentials: &str) -> Vec<String> {
+    fn urls(&self, credentials: &str, proxy: Option<SocketAddr>) -> Vec<String> {
         let scheme = if self.authority.is_some() { "https" } else { "http" };
         let url = |member| format!("{scheme}://{credentials}{member}/eureka");
-        self.members.iter().map(url).collect()
+        proxy.map_or_else(
+            || self.members.iter().copied().map(url).collect(),
+            |proxy| vec![url(proxy)],
+        )
     }
 
     fn start(&self, cluster: &Cluster, name: &str, binary: &str, arguments: &[String]) -> Program {
@@ -86,7 +91,7 @@ impl Settings<'_> {
             {"target_label": "instance", "source_labels": ["__meta_eureka_app_name", "__meta_eureka_app_instance_id"]},
             {"target_label": "__address__", "replacement": listen},
         ]);
-        let sources: Vec<Value> = self.urls("").into_iter().map(source).collect();
+        let sources: Vec<Value> = self.urls("", None).into_iter().map(source).collect();
         let job = json!({
             "job_name": "eureka", "scrape_interval": "1h", "eureka_sd_configs": sources, "relabel_configs": relabel,
         });
@@ -107,13 +112,19 @@ impl Clients {
     pub(super) async fn start(cluster: &Cluster, settings: &Settings<'_>) -> Self {
         let ip = cluster.addresses(1).client.ip();
         let credentials = settings.token.map_or(String::new(), |token| format!("any:{token}@"));
-        let options = json!({
-            "urls": settings.urls(&credentials), "ip": ip, "registers": settings.registers, "durationS": DURATION_S,
-        });
-        let arguments = |script| [format!("{SCRIPTS}/{script}"), options.to_string()];
+        let arguments = |script, proxy| {
+            let urls = settings.urls(&credentials, proxy);
+            let options = json!({"urls": urls, "ip": ip, "registers": settings.registers, "durationS": DURATION_S});
+            [format!("{SCRIPTS}/{script}"), options.to_string()]
+        };
         let clients = Self {
-            python: settings.start(cluster, "python", PYTHON, &arguments("client.py")),
-            node: settings.start(cluster, "node", "node", &arguments("client.js")),
+            python: settings.start(
+                cluster,
+                "python",
+                PYTHON,
+                &arguments("client.py", settings.python_proxy),
+            ),
+            node: settings.start(cluster, "node", "node", &arguments("client.js", None)),
             _prometheus: settings.start_prometheus(cluster, (ip, 9_090).into()),
             prometheus_api: HttpApi::at((ip, 9_090).into()),
         };

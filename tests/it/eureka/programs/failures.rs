@@ -1,6 +1,6 @@
 //! The clients while the leader is killed, and while they are disconnected.
 
-use std::time::Duration;
+use std::{net::SocketAddr, time::Duration};
 
 use quorate_tests::{
     Cluster, Cut, Direction, Proxy, READY_WITHIN, SETTLED_WITHIN, TrafficMode, certificates::Authority, ensure,
@@ -8,7 +8,11 @@ use quorate_tests::{
 };
 use rustix::process::Signal;
 use serde_json::json;
-use tokio::time::sleep;
+use tokio::{
+    io::copy_bidirectional,
+    net::{TcpListener, TcpStream},
+    time::sleep,
+};
 
 use super::clients::{Clients, DURATION_S, SAMPLE_INTERVAL, Settings, is_installed};
 use crate::{
@@ -51,6 +55,20 @@ async fn assert_outlive_their_duration(eureka: &Eureka, paths: &[String]) {
     .await;
 }
 
+/// Starts a proxy that closes every second connection. Each response to the Python client then follows a failed request.
+async fn start_unreliable_proxy(server: SocketAddr) -> SocketAddr {
+    let listener = TcpListener::bind((server.ip(), 0)).await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(async move {
+        loop {
+            let (mut client, _) = listener.accept().await.unwrap();
+            tokio::spawn(async move { copy_bidirectional(&mut client, &mut TcpStream::connect(server).await?).await });
+            drop(listener.accept().await.unwrap());
+        }
+    });
+    address
+}
+
 #[tokio::test]
 #[ignore = "long: eureka"]
 async fn clients_with_tls_and_tokens_register_and_find_services_while_the_leader_is_killed() {
@@ -72,6 +90,7 @@ async fn clients_with_tls_and_tokens_register_and_find_services_while_the_leader
     let members = [leader, survivor, followers[1]].map(|member| eureka::address(&cluster, member.number()));
     let settings = Settings {
         members: members.to_vec(),
+        python_proxy: None,
         token: Some(&token),
         authority: Some(&certificates.authorities()),
         registers: true,
@@ -141,6 +160,7 @@ async fn instance_that_is_replaced_during_a_disconnection_leaves_the_caches() {
     register(9_001).await;
     let settings = Settings {
         members: vec![proxy.address()],
+        python_proxy: Some(start_unreliable_proxy(proxy.address()).await),
         ..Settings::default()
     };
     let clients = Clients::start(&cluster, &settings).await;

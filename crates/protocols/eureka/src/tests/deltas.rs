@@ -8,9 +8,11 @@ use quorate_model::{InstanceChange, Liveness};
 use super::*;
 use crate::{
     follower::apply,
-    history::{CHANGES_MAX, RETENTION},
-    listing::DELTA_LEN_MAX,
+    history::{CHANGES_MAX, EARLIER_REMOVALS_MAX, REMOVAL_RETENTION, RETENTION},
+    listing::{DELTA_LEN_MAX, REMOVALS_LEN_MAX},
 };
+
+const REPAIR: Subject = Subject::Delta { repairs_cache: true };
 
 /// The instances of a client, by application and id.
 type Cache = BTreeMap<String, Value>;
@@ -51,6 +53,24 @@ fn version(service: &str, id: &str, kind: u16) -> Option<ResolvedInstance> {
         _ => {}
     }
     Some(resolved)
+}
+
+fn fetch_xml(catalog: &Catalog, subject: Subject, readable: &ReadableServices) -> String {
+    let (format, is_compressed) = (Format::Xml, false);
+    encode(catalog, subject, readable, Encoding { format, is_compressed })
+}
+
+/// The texts of the elements with a name.
+fn texts<'a>(xml: &'a str, name: &str) -> Vec<&'a str> {
+    let text = |rest: &'a str| rest.split_once('<').unwrap().0;
+    xml.split(&format!("<{name}>")).skip(1).map(text).collect()
+}
+
+fn add_and_remove(catalog: &mut Catalog, instance: Instance) {
+    let instance = Some(ResolvedInstance::without_overrides(instance));
+    for (before, after) in [(None, instance.clone()), (instance, None)] {
+        apply(catalog, &InstanceChange { before, after }, Duration::ZERO);
+    }
 }
 
 proptest! {
@@ -98,32 +118,74 @@ fn removal_has_the_last_data_and_precedes_the_successor_until_it_expires() {
     catalog.expire(RETENTION);
     assert!(catalog.version > version, "cached deltas are outdated");
     assert_eq!(fetch(&catalog, DELTA, all)["application"], json!([]));
-    let forced = fetch(&catalog, Subject::Delta { forces_refresh: true }, all);
+    let forced = fetch(&catalog, REPAIR, all);
     assert_eq!(forced["apps__hashcode"], "UP_1_REFRESH_1_");
 }
 
 #[test]
-fn deltas_force_a_refresh_while_recent_changes_are_missing() {
+fn deltas_repair_caches_while_recent_changes_are_missing() {
     let mut catalog = catalog((0..=CHANGES_MAX).map(|id| native("shop", &id.to_string(), |_| ())));
     assert_eq!(catalog.history.changes().count(), CHANGES_MAX);
     let nothing = ReadableServices::matching([]);
     assert_eq!(fetch(&catalog, DELTA, &nothing)["apps__hashcode"], "REFRESH_1_");
+    assert_eq!(
+        fetch_xml(&catalog, DELTA, &nothing),
+        fetch_xml(&catalog, REPAIR, &nothing)
+    );
     catalog.expire(RETENTION);
     assert_eq!(fetch(&catalog, DELTA, &nothing)["apps__hashcode"], "");
 }
 
 #[test]
-fn delta_that_would_be_too_long_has_no_changes_and_forces_a_refresh() {
+fn delta_that_would_be_too_long_repairs_the_cache_instead() {
     let metadata = quorate_model::Metadata::parse([("text", &*"a".repeat(8_000))]).unwrap();
     let mut catalog = catalog([native("shop", "1", |_| ())]);
     for id in 0..DELTA_LEN_MAX / 8_000 {
         let removed = native("cart", &id.to_string(), |parts| parts.metadata = metadata.clone());
-        let removed = Some(ResolvedInstance::without_overrides(removed));
-        for (before, after) in [(None, removed.clone()), (removed, None)] {
-            apply(&mut catalog, &InstanceChange { before, after }, Duration::ZERO);
-        }
+        add_and_remove(&mut catalog, removed);
     }
     let delta = fetch(&catalog, DELTA, &ReadableServices::All);
     assert_eq!(delta["apps__hashcode"], "UP_1_REFRESH_1_");
     assert_eq!(instances(&delta).count(), 0);
+
+    let full = fetch_xml(&catalog, DELTA, &ReadableServices::All);
+    assert_eq!(texts(&full, "apps__hashcode"), ["UP_1_"]);
+    let (ids, newest) = (texts(&full, "instanceId"), (DELTA_LEN_MAX / 8_000 - 1).to_string());
+    assert!(ids.contains(&&*newest) && !ids.contains(&"0"));
+    assert!(full.len() < REMOVALS_LEN_MAX / 4 * 5, "{}", full.len());
+}
+
+#[test]
+fn full_delta_has_the_true_hash_with_all_readable_instances_and_their_earlier_removals() {
+    let mut catalog = catalog([native("shop", "kept", |_| ()), native("secret", "kept", |_| ())]);
+    for (service, id) in [("shop", "removed"), ("shop", "returned"), ("secret", "removed")] {
+        add_and_remove(&mut catalog, native(service, id, |_| ()));
+    }
+    catalog.expire(RETENTION);
+    catalog.put(version("shop", "returned", 3).unwrap(), Some(RETENTION));
+    let readable = ReadableServices::matching(["default/shop".parse().unwrap()]);
+    let [recent, full] = [DELTA, REPAIR].map(|subject| fetch_xml(&catalog, subject, &readable));
+    assert_eq!(texts(&recent, "instanceId"), ["returned"]);
+    assert_eq!(texts(&full, "instanceId"), ["removed", "kept", "returned"]);
+    assert_eq!(texts(&full, "actionType"), ["DELETED", "MODIFIED", "MODIFIED"]);
+    assert_eq!(texts(&full, "apps__hashcode"), ["UP_2_"]);
+    assert_ne!(texts(&full, "versions__delta"), texts(&recent, "versions__delta"));
+}
+
+#[test]
+fn earlier_removals_are_limited_in_number_and_age() {
+    let mut catalog = Catalog::default();
+    for id in 0..=EARLIER_REMOVALS_MAX {
+        add_and_remove(&mut catalog, native("shop", &id.to_string(), |_| ()));
+    }
+    catalog.expire(RETENTION);
+    let ids = catalog
+        .history
+        .removals()
+        .map(|it| it.name.id.parse::<usize>().unwrap());
+    assert!(ids.eq((1..=EARLIER_REMOVALS_MAX).rev()));
+    let version = catalog.version;
+    catalog.expire(REMOVAL_RETENTION);
+    assert!(catalog.version > version, "cached deltas are outdated");
+    assert_eq!(catalog.history.removals().count(), 0);
 }
