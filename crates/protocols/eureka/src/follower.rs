@@ -12,7 +12,7 @@ use tokio::{
 
 use crate::{
     catalog::{Catalog, Name},
-    history::RETENTION,
+    history::{Gaps, RETENTION},
     refusal::Refusal,
 };
 
@@ -120,6 +120,12 @@ async fn replace(catalog: &mut Catalog, state: &ReadableCatalog, clock: &dyn Clo
             catalog.put(instance, (!is_first || age < RETENTION).then_some(now));
             consume_budget().await;
         }
+    }
+    if catalog.revision != state.revision() {
+        catalog.history.gaps = Gaps {
+            change_at: Some(now),
+            removal_at: Some(now),
+        };
     }
     catalog.revision = state.revision();
 }

@@ -1,4 +1,4 @@
-//! The last change of each instance that has changed recently, and the removals before these changes.
+//! The last change of each instance that has changed recently, and the removals of a longer time.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,8 +16,11 @@ pub(crate) const CHANGES_MAX: usize = 16_384;
 /// How long full deltas contain a removal. A client with the default interval gets six of them in this time.
 pub(crate) const REMOVAL_RETENTION: Duration = Duration::from_secs(3_600);
 
-/// The most removals that are no longer recent changes. They add about 1 MiB to a full delta.
-pub(crate) const EARLIER_REMOVALS_MAX: usize = 1_024;
+/// The approximate length of the removals in a full delta, in bytes. No quota limits removed instances.
+pub(crate) const REMOVALS_LEN_MAX: usize = 4 << 20;
+
+/// The approximate length of the fields that every instance has, in bytes.
+const ROW_LEN: usize = 1_024;
 
 /// The kinds of changes, in their order in a delta. The Node.js client identifies an instance by its host and port, and
 /// would take a later removal for that of its successor.
@@ -46,8 +49,19 @@ pub(crate) struct History {
     last_number: u64,
     /// The time of the newest change that was dropped while it was recent.
     dropped_at: Option<Duration>,
-    /// The removals that have left `changes`, oldest first.
-    earlier_removals: Vector<Change>,
+    /// Oldest first.
+    removals: Vector<Change>,
+    removals_len: usize,
+    pub(crate) gaps: Gaps,
+}
+
+/// The newest events that a history no longer has.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Gaps {
+    /// The time of a change that only a full delta contains.
+    pub(crate) change_at: Option<Duration>,
+    /// The time of a removal that no full delta contains.
+    pub(crate) removal_at: Option<Duration>,
 }
 
 // === impl Action ===
@@ -59,6 +73,14 @@ impl Action {
             Self::Added => "ADDED",
             Self::Modified => "MODIFIED",
         }
+    }
+}
+
+// === impl Change ===
+
+impl Change {
+    fn row_len(&self) -> usize {
+        ROW_LEN + self.entry.instance.spec().encoded_len()
     }
 }
 
@@ -74,7 +96,13 @@ impl History {
                 action = Action::Modified;
             }
         }
-        self.changes.insert(self.last_number, Change { entry, action, at });
+        let change = Change { entry, action, at };
+        if action == Action::Deleted {
+            self.removals_len += change.row_len();
+            self.removals.push_back(change.clone());
+            self.forget_removals(at);
+        }
+        self.changes.insert(self.last_number, change);
         if self.changes.len() > CHANGES_MAX {
             self.dropped_at = self.pop_oldest();
         }
@@ -87,34 +115,37 @@ impl History {
         while self.changes.get_min().is_some_and(|(_, change)| is_old(change.at)) {
             has_expired |= self.pop_oldest().is_some();
         }
-        while (self.earlier_removals.front()).is_some_and(|removal| removal.at + REMOVAL_RETENTION <= now) {
-            has_expired |= self.earlier_removals.pop_front().is_some();
+        self.forget_removals(now) || has_expired
+    }
+
+    /// Drops the removals beyond their limits. Returns whether there were any.
+    fn forget_removals(&mut self, now: Duration) -> bool {
+        let count = self.removals.len();
+        while let Some(oldest) = self.removals.front()
+            && (self.removals_len > REMOVALS_LEN_MAX || oldest.at + REMOVAL_RETENTION <= now)
+        {
+            self.removals_len -= oldest.row_len();
+            self.gaps.removal_at = self.gaps.removal_at.max(Some(oldest.at));
+            self.removals.pop_front();
         }
-        has_expired
+        self.removals.len() < count
     }
 
     fn pop_oldest(&mut self) -> Option<Duration> {
         let number = self.changes.get_min()?.0;
         let oldest = self.changes.remove(&number)?;
         self.numbers.remove(oldest.entry.key());
-        let at = oldest.at;
-        if oldest.action == Action::Deleted {
-            if self.earlier_removals.len() == EARLIER_REMOVALS_MAX {
-                self.earlier_removals.pop_front();
-            }
-            self.earlier_removals.push_back(oldest);
-        }
-        Some(at)
+        self.gaps.change_at = self.gaps.change_at.max(Some(oldest.at));
+        Some(oldest.at)
     }
 
     pub(crate) fn changes(&self) -> impl Iterator<Item = &Change> {
         self.changes.values()
     }
 
-    /// The last data of removed instances, newest first. An instance may have returned since an earlier removal.
+    /// The last data of removed instances, oldest first. An instance may have returned since its removal.
     pub(crate) fn removals(&self) -> impl Iterator<Item = &Entry> {
-        let changes = self.earlier_removals.iter().chain(self.changes.values()).rev();
-        changes.filter(|it| it.action == Action::Deleted).map(|it| &*it.entry)
+        self.removals.iter().map(|removal| &*removal.entry)
     }
 
     /// Whether it contains all recent changes.

@@ -21,6 +21,7 @@ mod names;
 mod reads;
 mod refusal;
 mod registration;
+mod repairs;
 mod request;
 mod responses;
 mod routes;
@@ -30,7 +31,7 @@ mod tests;
 mod writer;
 mod writes;
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use axum::{Router, extract::Request};
 use quorate_gateway::Gateway;
@@ -38,6 +39,7 @@ use quorate_registry::{Error, Registry};
 use rand::rngs::StdRng;
 
 use follower::Follower;
+use repairs::Repairs;
 use responses::Responses;
 
 pub use routes::routes;
@@ -49,7 +51,7 @@ pub struct Parts {
     pub gateway: Gateway,
     /// The registry, whose changes the deltas contain.
     pub registry: Registry,
-    /// Selects the deltas that make their clients fetch everything.
+    /// Selects the deltas that repair the caches of their clients.
     pub random: StdRng,
 }
 
@@ -60,6 +62,13 @@ struct Shared {
     follower: Follower,
     responses: Arc<Responses>,
     random: Mutex<StdRng>,
+    repairs: Mutex<Repairs>,
+}
+
+impl Shared {
+    fn repairs(&self) -> MutexGuard<'_, Repairs> {
+        self.repairs.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// The routes of the Eureka API, for a listener of their own.
@@ -69,6 +78,7 @@ pub fn router(parts: Parts) -> Result<Router, Error> {
         follower: Follower::start(&parts.registry)?,
         responses: Arc::new(Responses::new()),
         random: Mutex::new(parts.random),
+        repairs: Mutex::default(),
     });
     Ok(Router::new().fallback(move |request: Request| routes::respond(Arc::clone(&shared), request)))
 }

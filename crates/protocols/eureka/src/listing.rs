@@ -12,6 +12,7 @@ use crate::{
     history::Action,
     names,
     refusal::Refusal,
+    repairs::Repair,
     writer::{Encoding, Format, Writer},
 };
 
@@ -21,12 +22,6 @@ const RESPONSE_LEN_MAX: usize = 64 << 20;
 /// The longest delta without compression, in bytes. Removed instances could otherwise fill it without a limit.
 pub(crate) const DELTA_LEN_MAX: usize = 16 << 20;
 
-/// The approximate length of the removals in a full delta, in bytes. No quota limits removed instances.
-pub(crate) const REMOVALS_LEN_MAX: usize = 4 << 20;
-
-/// The approximate length of the fields that every instance has, in bytes.
-const ROW_LEN: usize = 1_024;
-
 /// The end of a hash that matches no catalog, because no instance has such a status.
 const REFRESH: &str = "REFRESH_1_";
 
@@ -34,9 +29,7 @@ const REFRESH: &str = "REFRESH_1_";
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) enum Subject {
     Applications,
-    Delta {
-        repairs_cache: bool,
-    },
+    Delta(Option<Repair>),
     Application(String),
     /// The VIP is in upper case.
     Vip {
@@ -74,7 +67,7 @@ impl Query {
                 let hash = hash(catalog.visible(readable));
                 write_applications(&mut writer, &version, &hash, &rows(visible), RESPONSE_FITS);
             }
-            Subject::Delta { repairs_cache } => return Ok(self.encode_delta(catalog, &version, *repairs_cache)),
+            Subject::Delta(repair) => return Ok(self.encode_delta(catalog, &version, *repair)),
             Subject::Vip { vip, is_secure } => {
                 let rows = rows(visible.filter(|entry| has_vip(entry, vip, *is_secure)));
                 let hash = hash(rows.iter().map(|row| row.0));
@@ -103,10 +96,7 @@ impl Query {
     }
 
     /// A delta is never refused, because some clients would then keep their cache.
-    ///
-    /// JSON repairs a cache with a hash that cannot match, and XML with a full delta: the Python client, which reads XML,
-    /// deadlocks if the hash differs in its first response after a failed request.
-    fn encode_delta(&self, catalog: &Catalog, version: &str, repairs_cache: bool) -> Vec<u8> {
+    fn encode_delta(&self, catalog: &Catalog, version: &str, repair: Option<Repair>) -> Vec<u8> {
         let hash = hash(catalog.visible(&self.readable));
         let refresh = format!("{hash}{REFRESH}");
         let write = |version: &str, hash: &str, rows: &[Row<'_>], fits: Fits| {
@@ -126,11 +116,11 @@ impl Query {
             let (version, rows) = (format!("-{version}"), full_delta(catalog, &self.readable));
             Some(write(&version, &hash, &rows, RESPONSE_FITS)).filter(RESPONSE_FITS)
         };
-        let writer = match (self.encoding.format, repairs_cache) {
-            (Format::Json, false) => recent(&hash),
-            (Format::Json, true) => recent(&refresh),
-            (Format::Xml, false) => recent(&hash).or_else(full),
-            (Format::Xml, true) => full(),
+        let writer = match repair {
+            None if self.encoding.format == Format::Xml => recent(&hash).or_else(full),
+            None => recent(&hash),
+            Some(Repair::FullDelta) => full(),
+            Some(Repair::Refresh) => recent(&refresh),
         };
         (writer.unwrap_or_else(|| write(version, &refresh, &[], DELTA_FITS))).finish()
     }
@@ -164,14 +154,8 @@ fn changes<'a>(catalog: &'a Catalog, readable: &ReadableServices) -> Vec<Row<'a>
 /// All instances and the latest removals. A client that retains any other instance computes another hash.
 fn full_delta<'a>(catalog: &'a Catalog, readable: &'a ReadableServices) -> Vec<Row<'a>> {
     let is_absent = |entry: &&Entry| entry.is_in(readable) && catalog.get(&entry.name, readable).is_none();
-    let (mut removals, mut len) = (BTreeMap::new(), 0);
-    for entry in catalog.history.removals().filter(is_absent) {
-        len += ROW_LEN + entry.instance.spec().encoded_len();
-        if len > REMOVALS_LEN_MAX {
-            break;
-        }
-        removals.entry(&entry.name).or_insert((entry, Action::Deleted));
-    }
+    let removed = catalog.history.removals().filter(is_absent);
+    let removals: BTreeMap<_, _> = removed.map(|entry| (&entry.name, (entry, Action::Deleted))).collect();
     let current = catalog.visible(readable).map(|entry| (entry, Action::Modified));
     in_delta_order(current.chain(removals.into_values()).collect())
 }

@@ -15,6 +15,7 @@ use crate::{
     listing::{self, Query, Subject},
     names,
     refusal::Refusal,
+    repairs::{Host, Repair},
     request::Request,
     writer::{Encoding, Format},
 };
@@ -34,9 +35,20 @@ pub(crate) async fn applications(request: &Request<'_>) -> Result<Response, Refu
 /// `GET apps/delta`
 pub(crate) async fn delta(request: &Request<'_>) -> Result<Response, Refusal> {
     request.call.registry().count_reader(&NamespaceName::default());
-    let random = &request.shared.random;
-    let repairs_cache = (random.lock().unwrap_or_else(PoisonError::into_inner)).random_ratio(1, REPAIR_INTERVAL);
-    list(request, Subject::Delta { repairs_cache }).await
+    let Request { shared, call, .. } = request;
+    let is_repair = (shared.random.lock().unwrap_or_else(PoisonError::into_inner)).random_ratio(1, REPAIR_INTERVAL);
+    let repair = match request.encoding().format {
+        Format::Json => is_repair.then_some(Repair::Refresh),
+        Format::Xml => {
+            let (applied, _) = begin(request).await?;
+            let gaps = shared.follower.catalog(applied).await?.history.gaps;
+            let needed = shared
+                .repairs()
+                .select(Host::of(call), gaps, call.registry().clock().now());
+            needed.or(is_repair.then_some(Repair::FullDelta))
+        }
+    };
+    list(request, Subject::Delta(repair)).await
 }
 
 /// `GET vips/VIP` and `GET svips/VIP`

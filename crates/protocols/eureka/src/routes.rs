@@ -15,6 +15,7 @@ use quorate_model::ServiceAction;
 use crate::{
     Shared, reads,
     refusal::Refusal,
+    repairs::Host,
     request::{self, Arguments, Request},
     writes,
 };
@@ -213,7 +214,13 @@ impl Route {
                 Handler::Deregister => writes::deregister(request).await,
             }
         });
-        call.run(handling).await
+        let result = call.run(handling).await;
+        // Other reads are lookups, for which 404 is a regular result.
+        let is_lookup = self.method == Method::GET && !matches!(self.handler, Handler::Applications | Handler::Delta);
+        if result.is_err() && !is_lookup {
+            shared.repairs().record_failure(Host::of(call));
+        }
+        result
     }
 }
 

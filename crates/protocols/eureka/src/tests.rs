@@ -21,7 +21,7 @@ use crate::{
     writer::{Encoding, Format},
 };
 
-const DELTA: Subject = Subject::Delta { repairs_cache: false };
+const DELTA: Subject = Subject::Delta(None);
 
 /// The body of a registration with the fields of a Spring application, of which `changes` replaces some.
 fn body(changes: &Value) -> Vec<u8> {

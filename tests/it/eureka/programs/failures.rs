@@ -187,3 +187,32 @@ async fn instance_that_is_replaced_during_a_disconnection_leaves_the_caches() {
         clients.wait_for_all(&cache(new)).await;
     }
 }
+
+/// The Python client ignores the new application in a delta, so that its hash matches with the removed instance.
+#[tokio::test]
+#[ignore = "long: eureka"]
+async fn application_that_is_replaced_before_a_restart_leaves_the_caches() {
+    if !is_installed() {
+        return;
+    }
+    let cluster = eureka::start(1).await;
+    let (member, proxy) = (cluster.member(1), Proxy::start(eureka::address(&cluster, 1)));
+    let (native, ip) = (HttpApi::of(member), member.addresses().client.ip());
+    register_natively(&native, "old", "1", (ip, 9_001).into(), json!({})).await;
+    let settings = Settings {
+        members: vec![proxy.address()],
+        ..Settings::default()
+    };
+    let clients = Clients::start(&cluster, &settings).await;
+    clients.wait_for_all(&[format!("OLD 1 {ip} 9001")]).await;
+
+    proxy.set(Direction::ToServer, TrafficMode::ResetAfter { bytes: 0 });
+    proxy.cut(Cut::Reset);
+    register_natively(&native, "new", "1", (ip, 9_002).into(), json!({})).await;
+    native.send("DELETE", "/v1/services/old/instances/1", "").await.ok();
+    member.terminate().await;
+    member.start();
+    cluster.leader().await;
+    proxy.heal();
+    clients.wait_for_all(&[format!("NEW 1 {ip} 9002")]).await;
+}

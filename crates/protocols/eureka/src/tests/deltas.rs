@@ -8,11 +8,12 @@ use quorate_model::{InstanceChange, Liveness};
 use super::*;
 use crate::{
     follower::apply,
-    history::{CHANGES_MAX, EARLIER_REMOVALS_MAX, REMOVAL_RETENTION, RETENTION},
-    listing::{DELTA_LEN_MAX, REMOVALS_LEN_MAX},
+    history::{CHANGES_MAX, REMOVAL_RETENTION, REMOVALS_LEN_MAX, RETENTION},
+    listing::DELTA_LEN_MAX,
+    repairs::Repair,
 };
 
-const REPAIR: Subject = Subject::Delta { repairs_cache: true };
+const FULL_DELTA: Subject = Subject::Delta(Some(Repair::FullDelta));
 
 /// The instances of a client, by application and id.
 type Cache = BTreeMap<String, Value>;
@@ -118,7 +119,7 @@ fn removal_has_the_last_data_and_precedes_the_successor_until_it_expires() {
     catalog.expire(RETENTION);
     assert!(catalog.version > version, "cached deltas are outdated");
     assert_eq!(fetch(&catalog, DELTA, all)["application"], json!([]));
-    let forced = fetch(&catalog, REPAIR, all);
+    let forced = fetch(&catalog, Subject::Delta(Some(Repair::Refresh)), all);
     assert_eq!(forced["apps__hashcode"], "UP_1_REFRESH_1_");
 }
 
@@ -130,7 +131,7 @@ fn deltas_repair_caches_while_recent_changes_are_missing() {
     assert_eq!(fetch(&catalog, DELTA, &nothing)["apps__hashcode"], "REFRESH_1_");
     assert_eq!(
         fetch_xml(&catalog, DELTA, &nothing),
-        fetch_xml(&catalog, REPAIR, &nothing)
+        fetch_xml(&catalog, FULL_DELTA, &nothing)
     );
     catalog.expire(RETENTION);
     assert_eq!(fetch(&catalog, DELTA, &nothing)["apps__hashcode"], "");
@@ -164,7 +165,7 @@ fn full_delta_has_the_true_hash_with_all_readable_instances_and_their_earlier_re
     catalog.expire(RETENTION);
     catalog.put(version("shop", "returned", 3).unwrap(), Some(RETENTION));
     let readable = ReadableServices::matching(["default/shop".parse().unwrap()]);
-    let [recent, full] = [DELTA, REPAIR].map(|subject| fetch_xml(&catalog, subject, &readable));
+    let [recent, full] = [DELTA, FULL_DELTA].map(|subject| fetch_xml(&catalog, subject, &readable));
     assert_eq!(texts(&recent, "instanceId"), ["returned"]);
     assert_eq!(texts(&full, "instanceId"), ["removed", "kept", "returned"]);
     assert_eq!(texts(&full, "actionType"), ["DELETED", "MODIFIED", "MODIFIED"]);
@@ -173,19 +174,15 @@ fn full_delta_has_the_true_hash_with_all_readable_instances_and_their_earlier_re
 }
 
 #[test]
-fn earlier_removals_are_limited_in_number_and_age() {
+fn removal_leaves_deltas_first_and_full_deltas_later() {
     let mut catalog = Catalog::default();
-    for id in 0..=EARLIER_REMOVALS_MAX {
-        add_and_remove(&mut catalog, native("shop", &id.to_string(), |_| ()));
+    add_and_remove(&mut catalog, native("shop", "a", |_| ()));
+    for (now, count, removal_at) in [(RETENTION, 1, None), (REMOVAL_RETENTION, 0, Some(Duration::ZERO))] {
+        let version = catalog.version;
+        catalog.expire(now);
+        assert!(catalog.version > version, "cached deltas are outdated");
+        assert_eq!(catalog.history.removals().count(), count);
+        let gaps = catalog.history.gaps;
+        assert_eq!((gaps.change_at, gaps.removal_at), (Some(Duration::ZERO), removal_at));
     }
-    catalog.expire(RETENTION);
-    let ids = catalog
-        .history
-        .removals()
-        .map(|it| it.name.id.parse::<usize>().unwrap());
-    assert!(ids.eq((1..=EARLIER_REMOVALS_MAX).rev()));
-    let version = catalog.version;
-    catalog.expire(REMOVAL_RETENTION);
-    assert!(catalog.version > version, "cached deltas are outdated");
-    assert_eq!(catalog.history.removals().count(), 0);
 }
