@@ -1,9 +1,10 @@
 //! Streams whose messages are not read.
 
+mod xds;
+
 use std::{fs, net::IpAddr, ops::Range, time::Duration};
 
 use bytes::{BufMut as _, Bytes};
-use envoy_types::pb::envoy::service::discovery::v3::DiscoveryRequest;
 use futures::{
     FutureExt as _, StreamExt as _, TryStreamExt as _,
     future::{join_all, select_ok},
@@ -22,10 +23,6 @@ use super::{
     connection::{Connection, complete, stalled},
     create_token,
     stored::batch,
-};
-use crate::{
-    grpc_api::wire,
-    xds::client::{Ads, ENDPOINTS, node},
 };
 
 /// The streams on one connection, which has at most 256 watches.
@@ -49,14 +46,22 @@ async fn watch(api: &Connection, prefix: &str, count: usize) -> Vec<Incoming> {
 
 /// Sends the first request of a gRPC stream, and reads one frame.
 async fn open_stream(api: &Connection, line: &str, request: &impl Message) -> Incoming {
+    let mut body = begin_stream(api, line, request).await;
+    read(&mut body, 1).await;
+    body
+}
+
+async fn begin_stream(api: &Connection, line: &str, request: &impl Message) -> Incoming {
     let mut message = vec![0];
     message.put_u32(request.encoded_len().try_into().unwrap());
     request.encode_raw(&mut message);
     let headers = [("content-type", "application/grpc")];
-    let response = api.begin(line, &headers, stalled(Some(Bytes::from(message)))).await;
-    let mut body = response.unwrap().into_body();
-    read(&mut body, 1).await;
-    body
+    let response = api
+        .begin(line, &headers, stalled(Some(Bytes::from(message))))
+        .await
+        .unwrap();
+    assert_eq!(response.headers().get("grpc-message"), None);
+    response.into_body()
 }
 
 async fn register(api: &Connection, ports: Range<u16>) {
@@ -196,54 +201,6 @@ async fn long_message_does_not_wait_for_the_slow_readers_of_many_tokens() {
     }
     let healthy = async { read(&mut watch(&neighbour, "b/", 1).await[0], LARGE_LEN * 9 / 10).await };
     beside_slow_readers(&site, bodies, healthy).await;
-}
-
-#[tokio::test]
-#[ignore = "long: teams"]
-async fn endpoints_of_xds_do_not_wait_for_stream_memory() {
-    let site = Site::start(ProcessEnvironment::default(), "a").await;
-    let names: Vec<_> = (0..500)
-        .map(|tag| format!("a-web.service.{tag:0290}.tag.quorate"))
-        .collect();
-    let (_connections, bodies) = watch_beyond_the_share(&site).await;
-    let proxy = async {
-        let channel = wire::channel(site.cluster.member(1)).await;
-        let mut stream = Ads::new(channel, true, node("proxy", &[]), Some(&site.token));
-        stream.subscribe(ENDPOINTS, &names);
-        let mut received = 0;
-        while received < names.len() {
-            received += stream.accept().await.resources.len();
-        }
-    };
-    beside_slow_readers(&site, bodies, Box::pin(proxy)).await;
-}
-
-#[tokio::test]
-#[ignore = "long: teams"]
-async fn drain_waits_for_an_evicted_xds_client() {
-    let site = Site::start(ProcessEnvironment::default(), "a").await;
-    let (proxy, frozen) = (site.native().await, site.native().await);
-    for first in (1..5_000).step_by(250) {
-        register(&proxy, first..first + 250).await;
-    }
-    put(&frozen, "a/large", "x".repeat(LARGE_LEN)).await;
-    let request = DiscoveryRequest {
-        node: Some(node("proxy", &[])),
-        type_url: ENDPOINTS.to_owned(),
-        resource_names: vec!["a-web".to_owned()],
-        ..Default::default()
-    };
-    let line = "POST /envoy.service.discovery.v3.AggregatedDiscoveryService/StreamAggregatedResources";
-    let evicted = open_stream(&proxy, line, &request).await;
-    let _unread = watch(&frozen, "a/", STREAMS).await;
-
-    // The eviction comes within 30 s. The requests keep the connection from counting as silent.
-    for _ in 0..80 {
-        let line = "POST /v1/services/a-web/instances/1/drain?propagate.timeoutMs=500";
-        let drained = proxy.call((line.to_owned(), json!({}))).await;
-        assert_eq!(drained["propagation"]["laggardCount"], 1, "{drained}");
-    }
-    timeout(SETTLED_WITHIN, evicted.collect()).await.unwrap().unwrap_err();
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use envoy_types::pb::{
     envoy::service::discovery::v3::{DeltaDiscoveryResponse, DiscoveryResponse, Resource},
     google::protobuf::Any,
 };
-use quorate_model::{Epoch, Revision, SessionId};
+use quorate_model::{Epoch, Revision, ServiceKey, SessionId};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::{request::Variant, resources::Kind, transport};
@@ -33,8 +33,10 @@ pub(crate) struct Response {
     /// By name, each with the hash of its content.
     resources: BTreeMap<String, (u64, Vec<u8>)>,
     pub(crate) len: usize,
-    /// Whether the member has no memory for a longer response.
-    pub(crate) lacks_memory: bool,
+    /// Whether the member has no memory or no time for a longer response.
+    pub(crate) is_closed: bool,
+    /// The services that a restart must know before the client gets the response.
+    pub(crate) unstored: Vec<ServiceKey>,
     pub(crate) removed: Vec<String>,
     /// Follows the version in state of the world, which gRPC uses.
     pub(crate) version_suffix: String,
@@ -70,7 +72,8 @@ impl Response {
             version,
             resources: BTreeMap::new(),
             len: 0,
-            lacks_memory: false,
+            is_closed: false,
+            unstored: Vec::new(),
             removed: Vec::new(),
             version_suffix: String::new(),
         }
@@ -88,7 +91,7 @@ impl Response {
     }
 
     pub(crate) fn is_full(&self) -> bool {
-        self.len >= FULL_LEN || self.lacks_memory
+        self.len >= FULL_LEN || self.is_closed
     }
 
     pub(crate) fn encode(self, variant: Variant, nonce: String) -> Bytes {

@@ -1,6 +1,7 @@
 //! One stream: waits for requests and changes, and keeps the resources of its client current.
 
 mod absence;
+mod memory;
 mod requests;
 mod responses;
 
@@ -31,6 +32,7 @@ use crate::{
     transport::Messages,
     wildcard::Wildcard,
 };
+use memory::MemoryWait;
 
 /// The interval at which an idle stream checks its token and its member. Each response checks the token too.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -83,6 +85,7 @@ pub(crate) struct Stream {
     /// By [`Kind`].
     types: [ResourceType; Kind::ALL.len()],
     wildcard: Wildcard,
+    memory_wait: MemoryWait,
     last_nonce: u64,
     /// The estimated processor time since the last turn.
     spent: Duration,
@@ -172,6 +175,7 @@ impl Stream {
             has_token_in_metadata: node.uses_token,
             types: Default::default(),
             wildcard: Wildcard::new(node.wildcard),
+            memory_wait: MemoryWait::default(),
             last_nonce: 0,
             spent: Duration::ZERO,
             checks,
@@ -197,7 +201,7 @@ impl Stream {
         }
         loop {
             for kind in Kind::ALL {
-                if let Some(response) = self.next_response(kind).await? {
+                if let Some(response) = self.next_response(kind, None).await? {
                     return Ok(Some(response));
                 }
             }
@@ -210,6 +214,11 @@ impl Stream {
                 () = self.stopping.cancelled() => return Err(shutting_down()),
                 // Boxed, so that idle streams do not have the memory of this future.
                 _ = self.checks.tick() => Box::pin(self.check()).await?,
+                admitted = self.memory_wait.next(&self.call, &self.types[Kind::Endpoints as usize].subscriptions) => {
+                    if let Some(response) = Box::pin(self.next_response(Kind::Endpoints, Some(admitted?))).await? {
+                        return Ok(Some(response));
+                    }
+                }
                 () = self.session.wait_for_changes() => {}
                 message = self.messages.next(&self.call) => {
                     let Some(message) = message? else {
@@ -276,7 +285,7 @@ impl Stream {
 
     /// Takes the part of the member's memory for names that the stream needs now.
     fn count_names(&mut self) -> Result<(), Error> {
-        let count = self.types.iter().map(|it| it.subscriptions.memory()).sum::<usize>() + self.slots.memory();
+        let count = self.names_memory();
         self.names
             .take_if(|(counted, _)| !(count..=2 * count).contains(counted));
         if self.names.is_none() {
@@ -292,6 +301,10 @@ impl Stream {
             self.names = Some((count, share));
         }
         Ok(())
+    }
+
+    fn names_memory(&self) -> usize {
+        self.types.iter().map(|it| it.subscriptions.memory()).sum::<usize>() + self.slots.memory()
     }
 
     fn subscriptions(&mut self, kind: Kind) -> &mut Subscriptions {

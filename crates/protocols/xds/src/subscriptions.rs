@@ -29,6 +29,8 @@ pub(crate) struct Subscriptions {
     recheck_at: Option<Instant>,
     /// The resources that wait for a lookup, each with the start of its wait.
     deferred: BTreeMap<Name, Instant>,
+    /// The resources that wait for memory, each with the start of its wait and its length.
+    postponed: BTreeMap<Arc<Name>, (Instant, usize)>,
     /// The resources in the last response.
     sent: BTreeSet<Arc<Name>>,
     /// The nonce of that response, until the client has acknowledged or rejected it.
@@ -99,6 +101,7 @@ impl Subscriptions {
             self.due.remove(name);
             self.expiring.remove(name);
             self.deferred.remove(name);
+            self.postponed.remove(name);
             self.sent.remove(name);
         }
     }
@@ -172,7 +175,26 @@ impl Subscriptions {
 
     /// Keeps a resource unconfirmed until it is offered. Returns the start of its wait.
     pub(crate) fn defer(&mut self, name: &Name) -> Instant {
+        self.postponed.remove(name);
         *self.deferred.entry(name.clone()).or_insert_with(Instant::now)
+    }
+
+    /// Keeps a resource of `len` bytes unconfirmed until the member has memory for it.
+    pub(crate) fn postpone(&mut self, name: &Arc<Name>, len: usize) {
+        self.postponed
+            .entry(Arc::clone(name))
+            .or_insert((Instant::now(), len))
+            .1 = len;
+    }
+
+    pub(crate) fn is_postponed(&self, name: &Name) -> bool {
+        self.postponed.contains_key(name)
+    }
+
+    /// The resource that has waited longest for memory, with its length.
+    pub(crate) fn oldest_postponed(&self) -> Option<(Arc<Name>, usize)> {
+        let (name, (_, len)) = self.postponed.iter().min_by_key(|(_, (since, _))| *since)?;
+        Some((Arc::clone(name), *len))
     }
 
     /// The hash of the content that was sent last.
@@ -184,7 +206,8 @@ impl Subscriptions {
     pub(crate) fn is_confirmed(&self, service: &ServiceKey) -> bool {
         let mut resources = of_service(&self.resources, service);
         resources.all(|(name, resource)| {
-            resource.reply == Reply::Acknowledged && !self.due.contains(name) && !self.deferred.contains_key(&**name)
+            let is_waiting = self.deferred.contains_key(&**name) || self.is_postponed(name);
+            resource.reply == Reply::Acknowledged && !self.due.contains(name) && !is_waiting
         })
     }
 
@@ -213,6 +236,7 @@ impl Subscriptions {
     /// repeated.
     pub(crate) fn offer(&mut self, name: &Arc<Name>, hash: u64) -> bool {
         self.deferred.remove(&**name);
+        self.postponed.remove(name);
         let Some(resource) = self
             .resources
             .get_mut(name)

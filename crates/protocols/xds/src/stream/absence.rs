@@ -28,10 +28,13 @@ const SESSION_LEN: usize = 4 << 10;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Stream {
-    /// A client without a valid token is not expected back.
+    /// Decides whether the client is expected back after the error that ends its stream.
     pub(crate) fn note_end(&mut self, error: &Error) {
-        if error.reason() == Reason::Unauthenticated {
-            self.connection = ClientConnection::default();
+        let has_resources = self.is_resumed || self.last_nonce > 0;
+        match error.reason() {
+            Reason::Unauthenticated => self.connection = ClientConnection::default(),
+            Reason::Overloaded if has_resources => self.is_evicted.store(true, Ordering::Relaxed),
+            _ => {}
         }
     }
 }
@@ -46,7 +49,7 @@ impl Drop for Stream {
         let Some(runtime) = Handle::try_current().ok().filter(|_| is_missing()) else {
             return;
         };
-        let memory = SESSION_LEN + self.names.as_ref().map_or(0, |(len, _)| *len);
+        let memory = SESSION_LEN + self.names_memory();
         let Ok(share) = self.shared.absent_names.acquire(self.call.caller(), memory) else {
             return;
         };

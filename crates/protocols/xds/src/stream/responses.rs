@@ -1,13 +1,10 @@
 //! Builds the responses of a stream.
 
-use std::{
-    mem,
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{mem, sync::Arc, time::Duration};
 
 use axum::body::Body;
-use quorate_gateway::Error;
+use futures::FutureExt as _;
+use quorate_gateway::{Error, WAITING_LEN_MIN};
 use quorate_model::ServiceKey;
 use quorate_registry::ReadableCatalog;
 use tokio::time::{Instant, timeout};
@@ -31,6 +28,10 @@ const TIME_PER_RESOURCE: Duration = Duration::from_micros(3);
 const TIME_PER_INSTANCE: Duration = Duration::from_micros(1);
 const TIME_PER_BYTE: Duration = Duration::from_nanos(1);
 
+/// The estimated processor time after which a long response of endpoints is sent. No limit counts such a response before
+/// it is complete, so it is built without a pause.
+const BUILD_TIME_MAX: Duration = Duration::from_millis(10);
+
 /// The hash of clusters and listeners, which depend only on their names.
 const CONSTANT: u64 = 0;
 
@@ -43,38 +44,51 @@ const FIRST_LOOKUP_WAIT: Duration = Duration::from_secs(12);
 
 impl Stream {
     /// The next response of a type, if one is due and the client has replied to the last one.
-    pub(super) async fn next_response(&mut self, kind: Kind) -> Result<Option<Body>, Error> {
+    /// `admitted` is a postponed list of endpoints for which the member has memory now.
+    pub(super) async fn next_response(
+        &mut self,
+        kind: Kind,
+        mut admitted: Option<Arc<Name>>,
+    ) -> Result<Option<Body>, Error> {
         let resources = &self.types[kind as usize];
         if !resources.is_requested || resources.subscriptions.is_awaiting_reply() {
             return Ok(None);
         }
-        let response = loop {
+        if kind == Kind::Endpoints && admitted.is_none() {
+            // A stream with frequent changes is never idle, and must still get its postponed lists.
+            let wait = self.memory_wait.next(&self.call, &resources.subscriptions);
+            admitted = wait.now_or_never().transpose()?;
+        }
+        let mut response = loop {
             self.take_changes(kind).await?;
             let resources = &mut self.types[kind as usize];
             let needs_response = mem::take(&mut resources.needs_response);
-            if !needs_response && !resources.subscriptions.has_due() {
+            if !needs_response && admitted.is_none() && !resources.subscriptions.has_due() {
                 return Ok(None);
             }
-            let response = self.build(kind).await?;
+            let response = self.build(kind, admitted.take()).await?;
             if needs_response || !response.is_empty() {
                 break response;
             }
+            self.wait_until_stored(&response.unstored).await?;
         };
         self.count_names()?;
         self.last_nonce += 1;
         let nonce = self.last_nonce.to_string();
         self.subscriptions(kind).await_reply(nonce.clone());
         self.shared.responses.add(1);
+        let unstored = mem::take(&mut response.unstored);
         let message = response.encode(self.variant, nonce);
         let len = message.len();
         // Before other streams run, so that they see its memory.
         let body = self.call.stream_message(message);
+        self.wait_until_stored(&unstored).await?;
         self.spend(len, TIME_PER_BYTE).await;
         Ok(Some(body))
     }
 
     /// A response with the due resources that differ from those of the client.
-    async fn build(&mut self, kind: Kind) -> Result<Response, Error> {
+    async fn build(&mut self, kind: Kind, admitted: Option<Arc<Name>>) -> Result<Response, Error> {
         // Loaded after the changes were taken, so that it contains them.
         let catalog = self.catalog()?;
         let (epoch, revision, session) = (self.epoch, catalog.revision(), self.session_id);
@@ -92,7 +106,7 @@ impl Stream {
                 self.add_constant(kind, &catalog, resources::cluster, &mut response)
                     .await;
             }
-            Kind::Endpoints => self.add_endpoints(&catalog, &mut response).await?,
+            Kind::Endpoints => self.add_endpoints(&catalog, admitted, &mut response).await,
             Kind::Listeners => {
                 self.add_constant(kind, &catalog, resources::listener, &mut response)
                     .await;
@@ -127,10 +141,17 @@ impl Stream {
         Ok(())
     }
 
-    async fn add_endpoints(&mut self, catalog: &ReadableCatalog, response: &mut Response) -> Result<(), Error> {
-        let (mut unchanged, mut unstored) = (Vec::new(), Vec::new());
+    async fn add_endpoints(
+        &mut self,
+        catalog: &ReadableCatalog,
+        mut admitted: Option<Arc<Name>>,
+        response: &mut Response,
+    ) {
+        let mut unchanged = Vec::new();
         while !response.is_full()
-            && let Some(name) = self.subscriptions(Kind::Endpoints).next_due()
+            && let Some(name) = admitted
+                .clone()
+                .or_else(|| self.subscriptions(Kind::Endpoints).next_due())
         {
             let (list, examined) = self
                 .shared
@@ -140,44 +161,48 @@ impl Stream {
             if let Some(service) = name.service.as_ref().filter(|_| list.has_instances) {
                 self.session.record_served(service);
                 if !self.session.is_stored(service) {
-                    unstored.push(service.clone());
+                    response.unstored.push(service.clone());
                 }
             }
             if let Some(lifetime) = list.lifetime {
                 self.subscriptions(Kind::Endpoints).recheck_within(&name, lifetime);
             }
+            let len = list.localities.encoded_len();
+            let has_memory = admitted.take().is_some() || self.call.has_stream_memory(len);
             if list.pending_since.is_some_and(|since| self.defer(&name, since)) {
                 tracing::trace!(name = &*name.text, "the endpoints wait for the lookup of a host name");
+            } else if !has_memory && self.subscriptions(Kind::Endpoints).sent_hash(&name) != Some(list.hash) {
+                self.subscriptions(Kind::Endpoints).postpone(&name, len);
             } else if self.subscriptions(Kind::Endpoints).offer(&name, list.hash) {
-                let waited = self.call.wait_for_stream_memory(list.localities.encoded_len()).await;
-                waited.inspect_err(|_| self.is_evicted.store(true, Ordering::Relaxed))?;
                 let resource = self.layout.resource(&name.text, &list.localities, &mut self.slots);
                 response.push(&name.text, list.hash, list.revision, resource);
                 // Several short responses need no wait, after which Envoy might start without endpoints.
-                response.lacks_memory = !self.call.has_stream_memory(response.len);
+                response.is_closed = !self.call.has_stream_memory(response.len);
             } else {
                 unchanged.push(name);
             }
             if let Some(count) = examined {
                 self.shared.encodes.add(1);
-                self.spend(count, TIME_PER_INSTANCE).await;
+                self.spent += TIME_PER_INSTANCE * u32::try_from(count).unwrap_or(u32::MAX);
             }
-            self.spend(1, TIME_PER_RESOURCE).await;
-        }
-        if !unstored.is_empty() {
-            Box::pin(self.wait_until_stored(&unstored)).await?;
+            if response.len < WAITING_LEN_MIN {
+                self.spend(1, TIME_PER_RESOURCE).await;
+            } else {
+                self.spent += TIME_PER_RESOURCE;
+                response.is_closed |= self.spent >= BUILD_TIME_MAX;
+            }
         }
         response.version_suffix = self.slots.version_suffix();
         self.confirm(unchanged.iter().map(AsRef::as_ref), false);
-        Ok(())
     }
 
     /// Ends the stream if the disk fails or hangs: after a restart, barriers would not wait for the client.
     async fn wait_until_stored(&mut self, services: &[ServiceKey]) -> Result<(), Error> {
+        if services.is_empty() {
+            return Ok(());
+        }
         let stored = timeout(STORE_TIME, self.session.wait_until_stored(services));
-        let stored = self
-            .stopping
-            .run_until_cancelled(stored)
+        let stored = Box::pin(self.stopping.run_until_cancelled(stored))
             .await
             .ok_or_else(shutting_down)?;
         let message = "this member cannot write to its data directory: keep the endpoints, and try another member";
