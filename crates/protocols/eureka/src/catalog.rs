@@ -87,6 +87,9 @@ impl Catalog {
         if instance.main_endpoint().is_none() || instance.is_idle() || instance.liveness() == Liveness::Lapsed {
             return self.remove(&name, instance.key(), changed_at);
         }
+        if changed_at.is_some() && self.application(&name.app, &ReadableServices::All).next().is_none() {
+            self.history.gaps.application = changed_at;
+        }
         let status = Status::of(&instance);
         let entry = Arc::new(Entry { name, instance, status });
         let namesakes = self.entries.entry(entry.name.clone()).or_default();

@@ -28,7 +28,9 @@ const INHERITED_PROPERTIES: [&str; 12] = [
 pub(crate) fn write(writer: &mut Writer, entry: &Entry, action: Action) {
     let instance = &*entry.instance.instance;
     let attributes = Attributes::of(instance);
-    let attributes = attributes.as_ref();
+    // Removals count towards no quota, and stay in full deltas for an hour. So in XML they have no texts of users.
+    let has_texts = writer.either(true, action != Action::Deleted);
+    let attributes = attributes.as_ref().filter(|_| has_texts);
     writer.text("instanceId", &entry.name.id);
     writer.text("app", &entry.name.app);
     write_location(writer, instance, attributes);
@@ -57,6 +59,9 @@ pub(crate) fn write(writer: &mut Writer, entry: &Entry, action: Action) {
         }
     });
     writer.object("metadata", |writer| {
+        if !has_texts {
+            return;
+        }
         for (key, value) in metadata::shown(&entry.instance, attributes) {
             writer.entry(key, &value);
         }

@@ -123,8 +123,9 @@ async fn replace(catalog: &mut Catalog, state: &ReadableCatalog, clock: &dyn Clo
     }
     if catalog.revision != state.revision() {
         catalog.history.gaps = Gaps {
-            change_at: Some(now),
-            removal_at: Some(now),
+            change: Some(now),
+            removal: Some(now),
+            application: Some(now),
         };
     }
     catalog.revision = state.revision();

@@ -16,7 +16,7 @@ pub(crate) const CHANGES_MAX: usize = 16_384;
 /// How long full deltas contain a removal. A client with the default interval gets six of them in this time.
 pub(crate) const REMOVAL_RETENTION: Duration = Duration::from_secs(3_600);
 
-/// The approximate length of the removals in a full delta, in bytes. No quota limits removed instances.
+/// The approximate memory of the removals for full deltas, in bytes. No quota limits removed instances.
 pub(crate) const REMOVALS_LEN_MAX: usize = 4 << 20;
 
 /// The approximate length of the fields that every instance has, in bytes.
@@ -55,13 +55,15 @@ pub(crate) struct History {
     pub(crate) gaps: Gaps,
 }
 
-/// The newest events that a history no longer has.
+/// The newest events that a client cannot take from the recent changes.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Gaps {
     /// The time of a change that only a full delta contains.
-    pub(crate) change_at: Option<Duration>,
+    pub(crate) change: Option<Duration>,
     /// The time of a removal that no full delta contains.
-    pub(crate) removal_at: Option<Duration>,
+    pub(crate) removal: Option<Duration>,
+    /// The time of the first instance of an application, which the Python client ignores in any delta.
+    pub(crate) application: Option<Duration>,
 }
 
 // === impl Action ===
@@ -125,7 +127,7 @@ impl History {
             && (self.removals_len > REMOVALS_LEN_MAX || oldest.at + REMOVAL_RETENTION <= now)
         {
             self.removals_len -= oldest.row_len();
-            self.gaps.removal_at = self.gaps.removal_at.max(Some(oldest.at));
+            self.gaps.removal = self.gaps.removal.max(Some(oldest.at));
             self.removals.pop_front();
         }
         self.removals.len() < count
@@ -135,7 +137,7 @@ impl History {
         let number = self.changes.get_min()?.0;
         let oldest = self.changes.remove(&number)?;
         self.numbers.remove(oldest.entry.key());
-        self.gaps.change_at = self.gaps.change_at.max(Some(oldest.at));
+        self.gaps.change = self.gaps.change.max(Some(oldest.at));
         Some(oldest.at)
     }
 

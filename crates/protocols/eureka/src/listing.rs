@@ -151,7 +151,7 @@ fn changes<'a>(catalog: &'a Catalog, readable: &ReadableServices) -> Vec<Row<'a>
     in_delta_order(rows.into_values().collect())
 }
 
-/// All instances and the latest removals. A client that retains any other instance computes another hash.
+/// All instances and the latest removals. Any other instance in a cache counts towards the hash of its client.
 fn full_delta<'a>(catalog: &'a Catalog, readable: &'a ReadableServices) -> Vec<Row<'a>> {
     let is_absent = |entry: &&Entry| entry.is_in(readable) && catalog.get(&entry.name, readable).is_none();
     let removed = catalog.history.removals().filter(is_absent);

@@ -29,7 +29,15 @@ const CATCH_UP_TIME: Duration = Duration::from_secs(2);
 /// `GET apps`
 pub(crate) async fn applications(request: &Request<'_>) -> Result<Response, Refusal> {
     request.call.registry().count_reader(&NamespaceName::default());
-    list(request, Subject::Applications).await
+    let response = list(request, Subject::Applications).await?;
+    if request.encoding().format == Format::Xml {
+        let ((_, readable), now) = (begin(request).await?, request.call.registry().clock().now());
+        request
+            .shared
+            .repairs()
+            .record_full_fetch(Host::of(request), &readable, now);
+    }
+    Ok(response)
 }
 
 /// `GET apps/delta`
@@ -40,12 +48,12 @@ pub(crate) async fn delta(request: &Request<'_>) -> Result<Response, Refusal> {
     let repair = match request.encoding().format {
         Format::Json => is_repair.then_some(Repair::Refresh),
         Format::Xml => {
-            let (applied, _) = begin(request).await?;
+            let (applied, readable) = begin(request).await?;
             let gaps = shared.follower.catalog(applied).await?.history.gaps;
-            let needed = shared
+            let (host, now) = (Host::of(request), call.registry().clock().now());
+            shared
                 .repairs()
-                .select(Host::of(call), gaps, call.registry().clock().now());
-            needed.or(is_repair.then_some(Repair::FullDelta))
+                .select(host, &readable, gaps, now, is_repair.then_some(Repair::FullDelta))
         }
     };
     list(request, Subject::Delta(repair)).await

@@ -2,14 +2,18 @@
 //!
 //! The Python client reads XML, and deadlocks if the hash differs in its first response after a failed request. So it gets
 //! full deltas. But the client also ignores the new applications in a delta, which can hide a removed instance from the
-//! hash. A host that may have missed a forgotten removal therefore gets one refresh, after its requests succeed again.
+//! hash. A host whose cache a full delta may not repair therefore gets one refresh, when its requests succeed again.
 
-use std::{collections::HashMap, net::IpAddr, time::Duration};
+use std::{collections::HashMap, hash::BuildHasher as _, mem, net::IpAddr, time::Duration};
 
-use quorate_gateway::Call;
+use http::header::USER_AGENT;
+use quorate_model::ReadableServices;
 use quorate_registry::CallerKey;
 
-use crate::history::{Gaps, REMOVAL_RETENTION, RETENTION};
+use crate::{
+    history::{Gaps, REMOVAL_RETENTION, RETENTION},
+    request::Request,
+};
 
 /// The deltas without a failure before a refresh. The first response to each client of a host should be among them.
 const QUIET_DELTAS: u32 = 20;
@@ -34,7 +38,12 @@ pub(crate) enum Repair {
 
 /// The clients with one token and one address. Their requests have no other identity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) struct Host(CallerKey, Option<IpAddr>);
+pub(crate) struct Host {
+    caller: CallerKey,
+    address: Option<IpAddr>,
+    /// Separates other programs from the Python client, which sends no such header.
+    has_user_agent: bool,
+}
 
 /// The hosts that fetch deltas in XML.
 #[derive(Debug, Default)]
@@ -43,8 +52,10 @@ pub(crate) struct Repairs {
     swept_at: Duration,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Record {
+    /// The hash of the readable services. No delta removes a service that a client may no longer read.
+    readable: u64,
     fetched_at: Duration,
     refresh: Option<PendingRefresh>,
 }
@@ -59,42 +70,61 @@ struct PendingRefresh {
 // === impl Host ===
 
 impl Host {
-    pub(crate) fn of(call: &Call) -> Self {
-        Self(call.caller(), call.address().map(|address| address.ip()))
+    pub(crate) fn of(request: &Request<'_>) -> Self {
+        Self {
+            caller: request.call.caller(),
+            address: request.call.address().map(|address| address.ip()),
+            has_user_agent: request.head.headers.contains_key(USER_AGENT),
+        }
     }
 }
 
 // === impl Repairs ===
 
 impl Repairs {
-    /// Records a request for a delta, and returns the repair that the host needs.
-    pub(crate) fn select(&mut self, host: Host, gaps: Gaps, now: Duration) -> Option<Repair> {
-        if self.swept_at + RETENTION <= now {
-            self.hosts
-                .retain(|_, record| now < record.fetched_at + REMOVAL_RETENTION);
-            self.swept_at = now;
-        }
-        if self.hosts.len() >= HOSTS_MAX && !self.hosts.contains_key(&host) {
-            return None;
-        }
-        let record = self.hosts.entry(host).or_default();
-        let fetched_at = Some(std::mem::replace(&mut record.fetched_at, now));
-        if fetched_at <= gaps.removal_at {
+    /// Records that a new host has missed nothing. A known host may have further clients, so its record stays.
+    pub(crate) fn record_full_fetch(&mut self, host: Host, readable: &ReadableServices, now: Duration) {
+        self.sweep(now);
+        self.get_or_insert(host, self.hosts.hasher().hash_one(readable), now);
+    }
+
+    /// Records a request for a delta, and returns its repair. That is `random` unless the host has missed something.
+    pub(crate) fn select(
+        &mut self,
+        host: Host,
+        readable: &ReadableServices,
+        gaps: Gaps,
+        now: Duration,
+        random: Option<Repair>,
+    ) -> Option<Repair> {
+        self.sweep(now);
+        let readable = self.hosts.hasher().hash_one(readable);
+        let Some(record) = self.get_or_insert(host, readable, Duration::ZERO) else {
+            return random;
+        };
+        let fetched_at = Some(mem::replace(&mut record.fetched_at, now));
+        if mem::replace(&mut record.readable, readable) != readable || fetched_at <= gaps.removal {
             record.refresh.get_or_insert_default();
         }
-        if fetched_at <= gaps.change_at {
-            self.record_failure(host);
-            return Some(Repair::FullDelta);
+        if fetched_at <= gaps.change {
+            if record.refresh.is_none() && fetched_at > gaps.application {
+                return Some(Repair::FullDelta);
+            }
+            // This request probably follows a failure, and an incomplete repair could make the hash differ.
+            record.refresh = Some(PendingRefresh::default());
+            return None;
         }
-        let refresh = record.refresh.as_mut()?;
+        let Some(refresh) = &mut record.refresh else {
+            return random;
+        };
         refresh.deltas += 1;
         if refresh.deltas <= QUIET_DELTAS {
-            return None;
+            return random;
         }
         let ends_at = *refresh.began_at.get_or_insert(now) + REFRESH_TIME;
         if ends_at <= now || refresh.deltas > QUIET_DELTAS + REFRESH_DELTAS_MAX {
             record.refresh = None;
-            return None;
+            return random;
         }
         Some(Repair::Refresh)
     }
@@ -105,6 +135,25 @@ impl Repairs {
             *refresh = PendingRefresh::default();
         }
     }
+
+    fn get_or_insert(&mut self, host: Host, readable: u64, fetched_at: Duration) -> Option<&mut Record> {
+        if self.hosts.len() >= HOSTS_MAX {
+            return self.hosts.get_mut(&host);
+        }
+        Some(self.hosts.entry(host).or_insert(Record {
+            readable,
+            fetched_at,
+            refresh: None,
+        }))
+    }
+
+    fn sweep(&mut self, now: Duration) {
+        if self.swept_at + RETENTION <= now {
+            self.hosts
+                .retain(|_, record| now < record.fetched_at + REMOVAL_RETENTION);
+            self.swept_at = now;
+        }
+    }
 }
 
 #[cfg(test)]
@@ -113,46 +162,66 @@ mod tests {
 
     use super::{Repair::*, *};
 
-    const HOST: Host = Host(CallerKey::Unknown, None);
+    const HOST: Host = Host {
+        caller: CallerKey::Unknown,
+        address: None,
+        has_user_agent: false,
+    };
+
+    const ALL: &ReadableServices = &ReadableServices::All;
+
+    const INTERVAL: Duration = Duration::from_secs(30);
 
     const RESTART: Gaps = Gaps {
-        change_at: Some(Duration::ZERO),
-        removal_at: Some(Duration::ZERO),
+        change: Some(Duration::ZERO),
+        removal: Some(Duration::ZERO),
+        application: Some(Duration::ZERO),
     };
 
     /// Fetches deltas at the default interval, and returns the numbers of those with a repair.
     fn poll(repairs: &mut Repairs, gaps: Gaps, numbers: Range<u32>) -> Vec<(u32, Repair)> {
-        let select = |number| Some((number, repairs.select(HOST, gaps, Duration::from_secs(30) * number)?));
+        let select = |number| Some((number, repairs.select(HOST, ALL, gaps, INTERVAL * number, None)?));
         numbers.filter_map(select).collect()
     }
 
     #[test]
-    fn host_that_has_missed_changes_gets_a_full_delta_at_once() {
-        let (mut repairs, mut gaps) = (Repairs::default(), Gaps::default());
-        assert_eq!(poll(&mut repairs, gaps, 1..50), []);
-        gaps.change_at = Some(Duration::from_secs(30) * 50);
-        assert_eq!(poll(&mut repairs, gaps, 60..200), [(60, FullDelta)]);
+    fn host_that_has_missed_changes_gets_a_full_delta_at_once_unless_an_application_is_new() {
+        let (mut repairs, mut gaps) = (Repairs::default(), RESTART);
+        repairs.record_full_fetch(HOST, ALL, INTERVAL);
+        assert_eq!(poll(&mut repairs, gaps, 2..50), []);
+        gaps.change = Some(INTERVAL * 50);
+        assert_eq!(poll(&mut repairs, gaps, 60..100), [(60, FullDelta)]);
+        (gaps.change, gaps.application) = (Some(INTERVAL * 100), Some(INTERVAL * 100));
+        assert_eq!(repairs.select(HOST, ALL, gaps, INTERVAL * 110, Some(FullDelta)), None);
+        assert_eq!(poll(&mut repairs, gaps, 111..200), [(131, Refresh), (132, Refresh)]);
     }
 
     #[test]
     fn forgotten_removal_causes_one_refresh_which_a_failure_postpones() {
         let mut repairs = Repairs::default();
-        assert_eq!(poll(&mut repairs, RESTART, 1..22), [(1, FullDelta)]);
+        assert_eq!(poll(&mut repairs, RESTART, 1..22), []);
         repairs.record_failure(HOST);
         assert_eq!(poll(&mut repairs, RESTART, 22..500), [(42, Refresh), (43, Refresh)]);
     }
 
     #[test]
+    fn change_of_permissions_causes_one_refresh() {
+        let mut repairs = Repairs::default();
+        repairs.record_full_fetch(HOST, &ReadableServices::matching([]), INTERVAL);
+        assert_eq!(poll(&mut repairs, RESTART, 2..100), [(22, Refresh), (23, Refresh)]);
+    }
+
+    #[test]
     fn refreshes_and_hosts_are_limited() {
         let mut repairs = Repairs::default();
-        let refreshes = (0..100).filter(|_| repairs.select(HOST, RESTART, RETENTION) == Some(Refresh));
+        let refreshes = (0..100).filter_map(|_| repairs.select(HOST, ALL, RESTART, INTERVAL, None));
         assert_eq!(refreshes.count(), REFRESH_DELTAS_MAX as usize);
         for number in (0_u32..).take(HOSTS_MAX) {
-            let host = Host(CallerKey::Unknown, Some(number.to_be_bytes().into()));
-            repairs.select(host, RESTART, RETENTION);
+            let address = Some(number.to_be_bytes().into());
+            repairs.record_full_fetch(Host { address, ..HOST }, ALL, INTERVAL);
         }
         assert_eq!(repairs.hosts.len(), HOSTS_MAX);
-        repairs.select(HOST, RESTART, RETENTION + REMOVAL_RETENTION);
+        repairs.record_full_fetch(HOST, ALL, INTERVAL + REMOVAL_RETENTION);
         assert_eq!(repairs.hosts.len(), 1);
     }
 }

@@ -9,7 +9,9 @@ use http::{
     request::Parts,
 };
 use percent_encoding::percent_decode_str;
-use quorate_gateway::{Class, Credentials, Effect, Operation, Protocol, Reason, RequestBody, Requirement};
+use quorate_gateway::{
+    Class, Credentials, Effect, Failure as _, Operation, Protocol, Reason, RequestBody, Requirement,
+};
 use quorate_model::ServiceAction;
 
 use crate::{
@@ -215,10 +217,12 @@ impl Route {
             }
         });
         let result = call.run(handling).await;
-        // Other reads are lookups, for which 404 is a regular result.
-        let is_lookup = self.method == Method::GET && !matches!(self.handler, Handler::Applications | Handler::Delta);
-        if result.is_err() && !is_lookup {
-            shared.repairs().record_failure(Host::of(call));
+        // A registration follows a heartbeat with 404, and decides whether the client has failed.
+        if result
+            .as_ref()
+            .is_err_and(|refusal| refusal.reason() != Reason::NotFound)
+        {
+            shared.repairs().record_failure(Host::of(request));
         }
         result
     }

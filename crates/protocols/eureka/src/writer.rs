@@ -50,8 +50,8 @@ impl Writer {
         }
     }
 
-    /// Selects the text for the format.
-    pub(crate) fn either(&self, json: &'static str, xml: &'static str) -> &'static str {
+    /// Selects a value by the format.
+    pub(crate) fn either<T>(&self, json: T, xml: T) -> T {
         match self.format {
             Format::Json => json,
             Format::Xml => xml,

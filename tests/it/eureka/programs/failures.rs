@@ -56,6 +56,7 @@ async fn assert_outlive_their_duration(eureka: &Eureka, paths: &[String]) {
 }
 
 /// Starts a proxy that closes every second connection. Each response to the Python client then follows a failed request.
+#[expect(clippy::disallowed_methods, reason = "the proxy ends with the runtime of its test")]
 async fn start_unreliable_proxy(server: SocketAddr) -> SocketAddr {
     let listener = TcpListener::bind((server.ip(), 0)).await.unwrap();
     let address = listener.local_addr().unwrap();

@@ -138,7 +138,7 @@ fn deltas_repair_caches_while_recent_changes_are_missing() {
 }
 
 #[test]
-fn delta_that_would_be_too_long_repairs_the_cache_instead() {
+fn long_removals_force_a_refresh_and_leave_a_full_delta_short() {
     let metadata = quorate_model::Metadata::parse([("text", &*"a".repeat(8_000))]).unwrap();
     let mut catalog = catalog([native("shop", "1", |_| ())]);
     for id in 0..DELTA_LEN_MAX / 8_000 {
@@ -149,11 +149,11 @@ fn delta_that_would_be_too_long_repairs_the_cache_instead() {
     assert_eq!(delta["apps__hashcode"], "UP_1_REFRESH_1_");
     assert_eq!(instances(&delta).count(), 0);
 
-    let full = fetch_xml(&catalog, DELTA, &ReadableServices::All);
+    let full = fetch_xml(&catalog, FULL_DELTA, &ReadableServices::All);
     assert_eq!(texts(&full, "apps__hashcode"), ["UP_1_"]);
     let (ids, newest) = (texts(&full, "instanceId"), (DELTA_LEN_MAX / 8_000 - 1).to_string());
     assert!(ids.contains(&&*newest) && !ids.contains(&"0"));
-    assert!(full.len() < REMOVALS_LEN_MAX / 4 * 5, "{}", full.len());
+    assert!(full.len() < REMOVALS_LEN_MAX / 4, "{}", full.len());
 }
 
 #[test]
@@ -177,12 +177,13 @@ fn full_delta_has_the_true_hash_with_all_readable_instances_and_their_earlier_re
 fn removal_leaves_deltas_first_and_full_deltas_later() {
     let mut catalog = Catalog::default();
     add_and_remove(&mut catalog, native("shop", "a", |_| ()));
-    for (now, count, removal_at) in [(RETENTION, 1, None), (REMOVAL_RETENTION, 0, Some(Duration::ZERO))] {
+    for (now, count, removal) in [(RETENTION, 1, None), (REMOVAL_RETENTION, 0, Some(Duration::ZERO))] {
         let version = catalog.version;
         catalog.expire(now);
         assert!(catalog.version > version, "cached deltas are outdated");
         assert_eq!(catalog.history.removals().count(), count);
         let gaps = catalog.history.gaps;
-        assert_eq!((gaps.change_at, gaps.removal_at), (Some(Duration::ZERO), removal_at));
+        assert_eq!(gaps.application, Some(Duration::ZERO));
+        assert_eq!((gaps.change, gaps.removal), (Some(Duration::ZERO), removal));
     }
 }
