@@ -13,6 +13,7 @@
 
 mod admission;
 mod endpoints;
+mod evictions;
 mod hosts;
 mod localities;
 mod name;
@@ -87,6 +88,7 @@ struct Shared {
     names: Arc<Shares>,
     /// The same for silent clients, which must leave room for their own return.
     absent_names: Arc<Shares>,
+    evictions: Arc<evictions::Evictions>,
     responses: Counter,
     rejections: Counter,
     encodes: Counter,
@@ -106,6 +108,7 @@ pub fn router(parts: Parts) -> Router {
     let shared = Arc::new(Shared {
         gateway: parts.gateway,
         lists: EndpointLists::new(parts.hosts),
+        evictions: Arc::default(),
         absent_names: Arc::new(Shares::new(
             CallerLimit::XdsNames,
             NAMES_LEN_MAX,

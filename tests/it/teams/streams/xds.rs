@@ -69,7 +69,7 @@ async fn simultaneous_responses_stay_within_the_share_of_their_caller() {
     register(&connections[0], 1..101).await;
     let request = endpoints_request((1..400).map(|port| format!("a-web:{port}")).collect());
     // The first xDS stream of a cluster waits for a write.
-    open_stream(&site.native().await, ADS, &request).await;
+    drop(open_stream(&site.native().await, ADS, &request).await);
     let opening = connections.iter().cycle().take(3 * STREAMS).map(async |api| {
         let mut body = begin_stream(api, ADS, &request).await;
         let frame = body.frame().await.unwrap().unwrap().into_data().unwrap();

@@ -19,9 +19,6 @@ use super::Stream;
 /// A client that has sent data this shortly before the end of its stream knows of the end.
 const HEARD_WITHIN: Duration = Duration::from_secs(1);
 
-/// The wait for the return of an evicted client: the longest backoff of gRPC, with its jitter.
-const EVICTED_WAIT: Duration = Duration::from_secs(150);
-
 /// The approximate memory of a session without its names.
 const SESSION_LEN: usize = 4 << 10;
 
@@ -31,10 +28,10 @@ impl Stream {
     /// Decides whether the client is expected back after the error that ends its stream.
     pub(crate) fn note_end(&mut self, error: &Error) {
         let has_resources = self.is_resumed || self.last_nonce > 0;
-        match error.reason() {
-            Reason::Unauthenticated => self.connection = ClientConnection::default(),
-            Reason::Overloaded if has_resources => self.is_evicted.store(true, Ordering::Relaxed),
-            _ => {}
+        if error.reason() == Reason::Unauthenticated {
+            self.connection = ClientConnection::default();
+        } else if error.reason() == Reason::Overloaded && has_resources {
+            self.is_evicted.store(true, Ordering::Relaxed);
         }
     }
 }
@@ -43,10 +40,10 @@ impl Drop for Stream {
     fn drop(&mut self) {
         let (connection, ended_at) = (self.connection.clone(), Instant::now());
         let is_evicted = self.is_evicted.load(Ordering::Relaxed);
-        let is_missing = move || {
-            connection.silence() > ended_at.elapsed() + HEARD_WITHIN || is_evicted && ended_at.elapsed() < EVICTED_WAIT
-        };
-        let Some(runtime) = Handle::try_current().ok().filter(|_| is_missing()) else {
+        let eviction =
+            (self.session_id.filter(|_| is_evicted)).and_then(|id| self.shared.evictions.record(id, ended_at));
+        let is_silent = move || connection.silence() > ended_at.elapsed() + HEARD_WITHIN;
+        let Some(runtime) = Handle::try_current().ok().filter(|_| is_silent() || eviction.is_some()) else {
             return;
         };
         let memory = SESSION_LEN + self.names_memory();
@@ -64,7 +61,13 @@ impl Drop for Stream {
         let session = Arc::clone(&self.session);
         // Also during a stop, after which the member stores the clients that are still silent.
         runtime.spawn(async move {
-            while is_missing() && !session.has_successor() && session.is_awaited() {
+            // A newer stream alone does not end an eviction, because that stream may be refused too.
+            let is_evicted = || {
+                eviction
+                    .as_ref()
+                    .is_some_and(|eviction| eviction.is_pending(Instant::now()))
+            };
+            while (is_evicted() || is_silent() && !session.has_successor()) && session.is_awaited() {
                 sleep(CHECK_INTERVAL).await;
             }
             drop(share);

@@ -7,9 +7,11 @@ use quorate_gateway::{Call, Error};
 
 use crate::{name::Name, subscriptions::Subscriptions};
 
+type Admission = BoxFuture<'static, Result<(), Error>>;
+
 /// The wait for one postponed list. It outlives the other events of its stream, because evictions depend on its age.
 #[derive(Default)]
-pub(super) struct MemoryWait(Option<(Arc<Name>, BoxFuture<'static, Result<(), Error>>)>);
+pub(super) struct MemoryWait(Option<(Arc<Name>, Admission)>);
 
 impl MemoryWait {
     /// Returns the oldest postponed list when it can be sent. Cancel safe.
