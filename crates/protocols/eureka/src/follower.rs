@@ -126,6 +126,7 @@ async fn replace(catalog: &mut Catalog, state: &ReadableCatalog, clock: &dyn Clo
             change: Some(now),
             removal: Some(now),
             application: Some(now),
+            replacement: Some(now),
         };
     }
     catalog.revision = state.revision();

@@ -64,6 +64,8 @@ pub(crate) struct Gaps {
     pub(crate) removal: Option<Duration>,
     /// The time of the first instance of an application, which the Python client ignores in any delta.
     pub(crate) application: Option<Duration>,
+    /// The time of a restart or an installed snapshot, whose changes any client may have missed.
+    pub(crate) replacement: Option<Duration>,
 }
 
 // === impl Action ===

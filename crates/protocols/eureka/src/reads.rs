@@ -44,16 +44,19 @@ pub(crate) async fn applications(request: &Request<'_>) -> Result<Response, Refu
 pub(crate) async fn delta(request: &Request<'_>) -> Result<Response, Refusal> {
     request.call.registry().count_reader(&NamespaceName::default());
     let Request { shared, call, .. } = request;
-    let is_repair = (shared.random.lock().unwrap_or_else(PoisonError::into_inner)).random_ratio(1, REPAIR_INTERVAL);
+    let drawn = {
+        let mut random = shared.random.lock().unwrap_or_else(PoisonError::into_inner);
+        random
+            .random_ratio(1, REPAIR_INTERVAL)
+            .then(|| Repair::draw(&mut *random))
+    };
     let repair = match request.encoding().format {
-        Format::Json => is_repair.then_some(Repair::Refresh),
+        Format::Json => drawn.and(Some(Repair::Refresh)),
         Format::Xml => {
             let (applied, readable) = begin(request).await?;
             let gaps = shared.follower.catalog(applied).await?.history.gaps;
             let (host, now) = (Host::of(request), call.registry().clock().now());
-            shared
-                .repairs()
-                .select(host, &readable, gaps, now, is_repair.then_some(Repair::FullDelta))
+            shared.repairs().select(host, &readable, gaps, now, drawn)
         }
     };
     list(request, Subject::Delta(repair)).await

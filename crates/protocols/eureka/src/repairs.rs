@@ -2,13 +2,15 @@
 //!
 //! The Python client reads XML, and deadlocks if the hash differs in its first response after a failed request. So it gets
 //! full deltas. But the client also ignores the new applications in a delta, which can hide a removed instance from the
-//! hash. A host whose cache a full delta may not repair therefore gets one refresh, when its requests succeed again.
+//! hash. A host whose cache a full delta may not repair therefore gets a refresh, when its requests succeed again.
+//! Any client of the host can take that refresh, so further refreshes follow at random.
 
 use std::{collections::HashMap, hash::BuildHasher as _, mem, net::IpAddr, time::Duration};
 
 use http::header::USER_AGENT;
 use quorate_model::ReadableServices;
 use quorate_registry::CallerKey;
+use rand::{Rng, RngExt as _};
 
 use crate::{
     history::{Gaps, REMOVAL_RETENTION, RETENTION},
@@ -18,13 +20,13 @@ use crate::{
 /// The deltas without a failure before a refresh. The first response to each client of a host should be among them.
 const QUIET_DELTAS: u32 = 20;
 
-/// A refresh lasts for a little more than the default interval, to reach each client of a host.
-const REFRESH_TIME: Duration = Duration::from_secs(40);
+/// How long each random repair is a refresh, after a gap. A client with the default interval gets five in this time.
+const REFRESH_TIME: Duration = Duration::from_secs(3_600);
 
-/// The most deltas of a refresh. Behind a proxy, each of them may follow a failure at another member.
-const REFRESH_DELTAS_MAX: u32 = 8;
+/// At other times, one of this many repairs is a refresh, for a client whose absence a further client of its host hides.
+const RARE_REFRESH_INTERVAL: u32 = 50;
 
-/// Limits the records to about 7 MiB. Further hosts get only the random repairs.
+/// Limits the records to about 7 MiB. Further hosts get only the random repairs, even after a failure.
 const HOSTS_MAX: usize = 50_000;
 
 /// How a delta repairs a wrong cache.
@@ -52,19 +54,29 @@ pub(crate) struct Repairs {
     swept_at: Duration,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Record {
     /// The hash of the readable services. No delta removes a service that a client may no longer read.
     readable: u64,
     fetched_at: Duration,
-    refresh: Option<PendingRefresh>,
+    /// The number of further deltas without a refresh, because they may follow a failure.
+    quiet_deltas: u32,
+    needs_refresh: bool,
+    /// The time of the last refresh that the host needed.
+    refreshed_at: Option<Duration>,
 }
 
-#[derive(Debug, Default)]
-struct PendingRefresh {
-    /// The deltas since the last known failure.
-    deltas: u32,
-    began_at: Option<Duration>,
+// === impl Repair ===
+
+impl Repair {
+    /// The random repair for a host without a recent gap.
+    pub(crate) fn draw(random: &mut impl Rng) -> Self {
+        if random.random_ratio(1, RARE_REFRESH_INTERVAL) {
+            Self::Refresh
+        } else {
+            Self::FullDelta
+        }
+    }
 }
 
 // === impl Host ===
@@ -82,13 +94,13 @@ impl Host {
 // === impl Repairs ===
 
 impl Repairs {
-    /// Records that a new host has missed nothing. A known host may have further clients, so its record stays.
+    /// Records that the first client of a host has missed nothing. A known host may have further clients, so its record stays.
     pub(crate) fn record_full_fetch(&mut self, host: Host, readable: &ReadableServices, now: Duration) {
         self.sweep(now);
         self.get_or_insert(host, self.hosts.hasher().hash_one(readable), now);
     }
 
-    /// Records a request for a delta, and returns its repair. That is `random` unless the host has missed something.
+    /// Records a request for a delta, and returns its repair. `random` is set if chance has selected this delta.
     pub(crate) fn select(
         &mut self,
         host: Host,
@@ -99,40 +111,40 @@ impl Repairs {
     ) -> Option<Repair> {
         self.sweep(now);
         let readable = self.hosts.hasher().hash_one(readable);
+        let random_repair = |refreshed_at: Option<Duration>| match refreshed_at.max(gaps.replacement) {
+            Some(gap) if now < gap + REFRESH_TIME => random.and(Some(Repair::Refresh)),
+            None if gaps.removal.is_none() => random.and(Some(Repair::FullDelta)),
+            _ => random,
+        };
         let Some(record) = self.get_or_insert(host, readable, Duration::ZERO) else {
-            return random;
+            return random_repair(None);
         };
         let fetched_at = Some(mem::replace(&mut record.fetched_at, now));
-        if mem::replace(&mut record.readable, readable) != readable || fetched_at <= gaps.removal {
-            record.refresh.get_or_insert_default();
-        }
-        if fetched_at <= gaps.change {
-            if record.refresh.is_none() && fetched_at > gaps.application {
-                return Some(Repair::FullDelta);
-            }
+        let has_missed_changes = fetched_at <= gaps.change;
+        let needs_refresh = mem::replace(&mut record.readable, readable) != readable
+            || fetched_at <= gaps.removal
+            || (has_missed_changes && fetched_at <= gaps.application);
+        // Further gaps postpone no refresh: a client with a long interval has a gap before each delta.
+        if !record.needs_refresh && (needs_refresh || has_missed_changes) {
+            (record.needs_refresh, record.quiet_deltas) = (needs_refresh, QUIET_DELTAS);
             // This request probably follows a failure, and an incomplete repair could make the hash differ.
-            record.refresh = Some(PendingRefresh::default());
-            return None;
+            return (!needs_refresh).then_some(Repair::FullDelta);
         }
-        let Some(refresh) = &mut record.refresh else {
-            return random;
-        };
-        refresh.deltas += 1;
-        if refresh.deltas <= QUIET_DELTAS {
-            return random;
+        if record.quiet_deltas > 0 {
+            record.quiet_deltas -= 1;
+            return (random.is_some() || (has_missed_changes && !needs_refresh)).then_some(Repair::FullDelta);
         }
-        let ends_at = *refresh.began_at.get_or_insert(now) + REFRESH_TIME;
-        if ends_at <= now || refresh.deltas > QUIET_DELTAS + REFRESH_DELTAS_MAX {
-            record.refresh = None;
-            return random;
+        if mem::take(&mut record.needs_refresh) {
+            record.refreshed_at = Some(now);
+            return Some(Repair::Refresh);
         }
-        Some(Repair::Refresh)
+        random_repair(record.refreshed_at)
     }
 
-    /// Postpones a pending refresh. Without a quorum, for example, each delta follows a failed heartbeat.
+    /// Postpones refreshes. Without a quorum, for example, each delta follows a failed heartbeat.
     pub(crate) fn record_failure(&mut self, host: Host) {
-        if let Some(refresh) = self.hosts.get_mut(&host).and_then(|record| record.refresh.as_mut()) {
-            *refresh = PendingRefresh::default();
+        if let Some(record) = self.hosts.get_mut(&host) {
+            record.quiet_deltas = QUIET_DELTAS;
         }
     }
 
@@ -143,7 +155,8 @@ impl Repairs {
         Some(self.hosts.entry(host).or_insert(Record {
             readable,
             fetched_at,
-            refresh: None,
+            quiet_deltas: QUIET_DELTAS,
+            ..Record::default()
         }))
     }
 
@@ -176,12 +189,19 @@ mod tests {
         change: Some(Duration::ZERO),
         removal: Some(Duration::ZERO),
         application: Some(Duration::ZERO),
+        replacement: Some(Duration::ZERO),
     };
 
     /// Fetches deltas at the default interval, and returns the numbers of those with a repair.
     fn poll(repairs: &mut Repairs, gaps: Gaps, numbers: Range<u32>) -> Vec<(u32, Repair)> {
         let select = |number| Some((number, repairs.select(HOST, ALL, gaps, INTERVAL * number, None)?));
         numbers.filter_map(select).collect()
+    }
+
+    /// The numbers of the deltas with a refresh, if chance selects the same repair for each delta.
+    fn refreshes(repairs: &mut Repairs, gaps: Gaps, numbers: Range<u32>, random: Repair) -> Vec<u32> {
+        let mut select = |number| repairs.select(HOST, ALL, gaps, INTERVAL * number, Some(random));
+        numbers.filter(|number| select(*number) == Some(Refresh)).collect()
     }
 
     #[test]
@@ -193,7 +213,7 @@ mod tests {
         assert_eq!(poll(&mut repairs, gaps, 60..100), [(60, FullDelta)]);
         (gaps.change, gaps.application) = (Some(INTERVAL * 100), Some(INTERVAL * 100));
         assert_eq!(repairs.select(HOST, ALL, gaps, INTERVAL * 110, Some(FullDelta)), None);
-        assert_eq!(poll(&mut repairs, gaps, 111..200), [(131, Refresh), (132, Refresh)]);
+        assert_eq!(poll(&mut repairs, gaps, 111..200), [(131, Refresh)]);
     }
 
     #[test]
@@ -201,22 +221,54 @@ mod tests {
         let mut repairs = Repairs::default();
         assert_eq!(poll(&mut repairs, RESTART, 1..22), []);
         repairs.record_failure(HOST);
-        assert_eq!(poll(&mut repairs, RESTART, 22..500), [(42, Refresh), (43, Refresh)]);
+        assert_eq!(poll(&mut repairs, RESTART, 22..500), [(42, Refresh)]);
     }
 
     #[test]
-    fn change_of_permissions_causes_one_refresh() {
+    fn change_of_permissions_causes_a_refresh_and_an_hour_of_random_refreshes() {
         let mut repairs = Repairs::default();
         repairs.record_full_fetch(HOST, &ReadableServices::matching([]), INTERVAL);
-        assert_eq!(poll(&mut repairs, RESTART, 2..100), [(22, Refresh), (23, Refresh)]);
+        assert_eq!(poll(&mut repairs, Gaps::default(), 2..100), [(23, Refresh)]);
+        assert_eq!(
+            refreshes(&mut repairs, Gaps::default(), 100..300, FullDelta),
+            Vec::from_iter(100..143)
+        );
     }
 
     #[test]
-    fn refreshes_and_hosts_are_limited() {
+    fn full_fetch_after_a_restart_leaves_random_refreshes_for_further_clients() {
         let mut repairs = Repairs::default();
-        let refreshes = (0..100).filter_map(|_| repairs.select(HOST, ALL, RESTART, INTERVAL, None));
-        assert_eq!(refreshes.count(), REFRESH_DELTAS_MAX as usize);
-        for number in (0_u32..).take(HOSTS_MAX) {
+        repairs.record_full_fetch(HOST, ALL, INTERVAL);
+        assert_eq!(
+            refreshes(&mut repairs, RESTART, 2..200, FullDelta),
+            Vec::from_iter(22..120)
+        );
+    }
+
+    #[test]
+    fn rare_refresh_needs_a_forgotten_removal_and_no_recent_failure() {
+        let mut repairs = Repairs::default();
+        assert!(refreshes(&mut repairs, Gaps::default(), 1..200, Refresh).is_empty());
+        assert_eq!(refreshes(&mut repairs, RESTART, 200..201, Refresh), [200]);
+        repairs.record_failure(HOST);
+        assert_eq!(refreshes(&mut repairs, RESTART, 201..222, Refresh), [221]);
+    }
+
+    #[test]
+    fn client_with_a_gap_before_each_delta_gets_its_refresh() {
+        let mut repairs = Repairs::default();
+        let selected = (1..30).filter(|number| {
+            let now = 2 * RETENTION * *number;
+            let change = now.checked_sub(RETENTION);
+            repairs.select(HOST, ALL, Gaps { change, ..RESTART }, now, None) == Some(Refresh)
+        });
+        assert_eq!(selected.collect::<Vec<_>>(), [22]);
+    }
+
+    #[test]
+    fn hosts_are_limited() {
+        let mut repairs = Repairs::default();
+        for number in (0_u32..).take(HOSTS_MAX + 1) {
             let address = Some(number.to_be_bytes().into());
             repairs.record_full_fetch(Host { address, ..HOST }, ALL, INTERVAL);
         }
