@@ -33,7 +33,11 @@ pub(crate) use self::{
     topology::{FAST_SYNC, Fitness, Report, SLOW_SYNC, SYNCS_PER_WRITE_MAX, Topology},
 };
 use crate::{
-    causes::Causes, runtime::next_tick, snapshot::transfers::SnapshotTransfers, timing::Timing, voter_sets::VoterSets,
+    causes::Causes,
+    runtime::next_tick,
+    snapshot::{catch_ups::CatchUps, transfers::SnapshotTransfers},
+    timing::Timing,
+    voter_sets::VoterSets,
 };
 
 /// The interval at which this member observes itself and draws conclusions.
@@ -62,6 +66,7 @@ pub(crate) struct Health {
     pub(crate) heartbeats_paused: Flag,
     pub(crate) causes: Causes,
     pub(crate) snapshot_transfers: SnapshotTransfers,
+    pub(crate) catch_ups: CatchUps,
 }
 
 /// A conclusion that other tasks read without a lock.
@@ -117,6 +122,7 @@ impl Health {
             heartbeats_paused: Flag::default(),
             causes: Causes::default(),
             snapshot_transfers: SnapshotTransfers::default(),
+            catch_ups: CatchUps::default(),
         }
     }
 

@@ -4,6 +4,7 @@
 //! and a snapshot that became durable earlier would contradict the log after a power loss.
 
 mod cache;
+pub(crate) mod catch_ups;
 mod cooldown;
 mod receiver;
 pub(crate) mod transfers;

@@ -7,7 +7,7 @@ use super::{join_flags, wait_for_json};
 
 #[tokio::test]
 #[ignore = "long: spares"]
-async fn member_list_shows_the_progress_of_a_snapshot_until_the_member_has_caught_up() {
+async fn slow_member_catches_up_from_one_snapshot_whose_progress_the_member_list_shows() {
     let mut cluster = Cluster::start_with(1, "snapshot_every_entries = 100\nlog_keep_entries = 10\n").await;
     // The snapshot has to exceed the buffers of the connection.
     let (keys, value) = (cluster.client().keys(NamespaceName::default()), "x".repeat(500_000));
@@ -37,10 +37,17 @@ async fn member_list_shows_the_progress_of_a_snapshot_until_the_member_has_caugh
     let table = cluster.run_ok(&["member", "list"]).await;
     assert!(table.contains("CATCHING UP"), "{table}");
 
+    proxy.set(Direction::ToServer, TrafficMode::Throttled { bytes_per_s: 256 << 10 });
+    for number in 0..400 {
+        keys.put("small".parse().unwrap(), number.to_string().parse().unwrap())
+            .await
+            .unwrap();
+    }
     proxy.heal();
     wait_for_json(&cluster, &["member", "list"], "the member has caught up", |list| {
         list["members"][1]["voter"] == true && list["members"][1]["catchUp"].is_null()
     })
     .await;
+    assert_eq!(cluster.member(2).log().matches("installed a snapshot").count(), 1);
     cluster.assert_no_lost_writes(&history).await;
 }

@@ -3,7 +3,10 @@
 //! openraft triggers a snapshot after a number of entries, and never builds two at once. It does not consider the size
 //! of the entries.
 
+use std::collections::BTreeMap;
+
 use async_recursion::async_recursion as boxed;
+use openraft::async_runtime::WatchReceiver as _;
 use quorate_model::LogIndex;
 use tokio::{sync::watch, time::sleep_until};
 
@@ -53,8 +56,8 @@ impl Consensus {
 
     /// Waits until the log since the newest snapshot exceeds its limit.
     async fn wait_log_too_long(&self, retained: &RetainedSnapshots, applied: &mut watch::Receiver<LogIndex>) {
-        let (covered, len) = retained.newest().map_or((0, 0), |(index, bytes)| (index + 1, bytes));
-        let limit = self.retention.snapshot_every_bytes.max(len.saturating_mul(2));
+        let covered = retained.newest().map_or(0, |(index, _)| index + 1);
+        let limit = self.interval_bytes(retained);
         // A snapshot covers the applied entries. It is of use only if there are more of them than the last one covers.
         let is_too_long = |applied: &LogIndex| applied.get() >= covered && self.log.bytes_since(covered) > limit;
         if applied.wait_for(is_too_long).await.is_err() {
@@ -62,14 +65,31 @@ impl Consensus {
         }
     }
 
+    /// The bytes of entries after which a snapshot is due.
+    fn interval_bytes(&self, retained: &RetainedSnapshots) -> u64 {
+        let len = retained.newest().map_or(0, |(_, bytes)| bytes);
+        self.retention.snapshot_every_bytes.max(len.saturating_mul(2))
+    }
+
+    /// The last index of each follower. Empty unless this member leads.
+    fn matched_indexes(&self) -> BTreeMap<u64, u64> {
+        let metrics = self.metrics();
+        let metrics = metrics.borrow_watched();
+        let followers = metrics.replication.iter().flatten();
+        followers
+            .map(|(id, matched)| (*id, matched.map_or(0, |log_id| log_id.index)))
+            .collect()
+    }
+
     /// Purges the log up to the previous snapshot, except for some entries that it covers, which slow followers may
-    /// need.
+    /// need. For the receiver of a snapshot, these can exceed that snapshot: enough for any link that carries the writes.
     async fn purge(&self, retained: &RetainedSnapshots) {
         let Some(older) = retained.previous() else { return };
         let end = older + 1;
         let by_entries = end.saturating_sub(self.retention.keep_entries);
         let by_bytes = self.log.last_bytes(end, self.retention.snapshot_every_bytes);
-        let keep_from = by_entries.max(by_bytes);
+        let optional = self.log.last_bytes(end, self.interval_bytes(retained))..by_entries.max(by_bytes);
+        let keep_from = self.health.catch_ups.first_needed(optional, &self.matched_indexes());
         if keep_from > self.log.range().start {
             let _ = self.raft.trigger().purge_log(keep_from - 1).await;
         }

@@ -473,6 +473,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
             .health
             .snapshot_transfers
             .begin(self.target, snapshot.snapshot.chunk_count());
+        (self.health.catch_ups).begin(self.target, last_log_id.map_or(0, |log_id| log_id.index));
         // The connection may keep the stream after this call has ended.
         let progress = Arc::downgrade(&transfer);
         // If a chunk cannot be read, the stream ends early. The receiver counts the chunks and rejects the snapshot.
