@@ -1,4 +1,4 @@
-//! The clients whose streams have ended for lack of memory, and that have not requested endpoints again.
+//! The clients whose streams have ended at a limit of the member, and that have not requested endpoints again.
 
 use std::{
     collections::HashMap,
@@ -51,6 +51,13 @@ impl Evictions {
         Some(Eviction { evictions, session, at })
     }
 
+    /// Starts the wait for a client again. Returns false if the client has no wait.
+    pub(crate) fn extend(&self, session: SessionId, at: Instant) -> bool {
+        (self.sessions().get_mut(&session))
+            .map(|times| times.refused_at = at)
+            .is_some()
+    }
+
     /// Ends the wait for a client, because barriers know its new stream.
     pub(crate) fn record_return(&self, session: SessionId) {
         self.sessions().remove(&session);
@@ -94,6 +101,7 @@ mod tests {
         assert!(first.is_pending(retry) && !first.is_pending(end));
         assert!(evictions.record(session, retry).is_none());
         assert!(first.is_pending(end));
+        assert!(evictions.extend(session, end) && first.is_pending(retry + RETRY_WAIT));
 
         evictions.record_return(session);
         let second = evictions.record(session, end).unwrap();

@@ -63,7 +63,7 @@ pub(crate) struct Stream {
     /// The first request, until it is handled.
     first: Option<Box<Request>>,
     connection: ClientConnection,
-    /// Whether the stream ends for lack of memory. Shared with the response body, in which an eviction shows.
+    /// Whether the stream ends at a limit of the member. Shared with the response body, in which an eviction shows.
     pub(crate) is_evicted: Arc<AtomicBool>,
     session: Arc<ProxySession>,
     session_id: Option<SessionId>,
@@ -95,8 +95,8 @@ pub(crate) struct Stream {
     stopping: CancellationToken,
     /// Its part of the member's memory for names, with its size.
     names: Option<(usize, Share)>,
-    /// Its part of the limit of watch streams.
-    _share: Share,
+    /// Its part of the limit of watch streams. None if the stream is being refused.
+    _share: Option<Share>,
 }
 
 /// The state of the protocol for one type of resource.
@@ -149,7 +149,14 @@ impl Stream {
         }
         let resumed = first.versions.iter().find_map(|version| version.session);
         let session_id = resumed.or_else(|| shared.random().try_into().ok());
-        let (session, share) = registry.open_proxy(node.client(&call, variant, session_id.and_then(public_id)))?;
+        let client = || node.client(&call, variant, session_id.and_then(public_id));
+        let (session, share, refusal) = match registry.open_proxy(client()) {
+            Ok((session, share)) => (session, Some(share), None),
+            Err(error) if resumed.is_none_or(|id| shared.evictions.extend(id, Instant::now())) => {
+                return Err(error.into());
+            }
+            Err(error) => (registry.open_absent_proxy(client()), None, Some(Error::from(error))),
+        };
         let mut checks = interval_at(Instant::now() + CHECK_INTERVAL, CHECK_INTERVAL);
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut stream = Box::new(Self {
@@ -185,6 +192,11 @@ impl Stream {
         });
         stream.check_token().await?;
         stream.catalog()?;
+        if let Some(error) = refusal {
+            let _is_refused_anyway = stream.handle_first().await;
+            stream.note_end(&error);
+            return Err(error);
+        }
         let recorded = stream.call.registry().record_xds_use(RECORD_TIME).await;
         recorded.map_err(|error| {
             let message =
@@ -196,9 +208,7 @@ impl Stream {
 
     /// Waits for the next response. None if the client has ended its requests.
     pub(crate) async fn next(&mut self) -> Result<Option<Body>, Error> {
-        if let Some(first) = self.first.take() {
-            self.handle(*first).await?;
-        }
+        self.handle_first().await?;
         loop {
             for kind in Kind::ALL {
                 if let Some(response) = self.next_response(kind, None).await? {

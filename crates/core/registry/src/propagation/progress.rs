@@ -197,8 +197,9 @@ impl PropagationProgress {
                 of_token.unwrap_or_default()
             )
         } else if session.former_member.is_some() {
-            "the xDS client has fallen silent or lost its member, and may still call its last endpoints: restart the \
-             client if it still runs, and then run `quorate xds dismiss --address` with its address"
+            "the xDS client has fallen silent, lost its member or reached a limit, and may still call its last \
+             endpoints: restart the client if it still runs, and then run `quorate xds dismiss --address` with its \
+             address"
                 .to_owned()
         } else if let Some(message) = &session.rejection {
             format!("the xDS client has not applied revision {revision}, and has rejected a response: {message}")

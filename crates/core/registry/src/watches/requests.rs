@@ -53,6 +53,11 @@ impl CallerRegistry {
         Ok((session, share))
     }
 
+    /// Opens a session by which barriers name an xDS client whose stream is refused. The caller limits these sessions.
+    pub fn open_absent_proxy(&self, client: ProxyClient) -> ProxySession {
+        ProxySession::open_absent(self.shared.consensus.hub(), client, Box::new(self.clone()))
+    }
+
     /// Records the use of xDS before the first client gets endpoints. The other members could otherwise remove this
     /// member while it is cut off, and assume that it has no clients.
     #[boxed]

@@ -54,6 +54,15 @@ impl ProxySession {
     /// Opens a session that may read no service yet. `None` if the limit of sessions is reached.
     pub fn open(hub: &Hub, client: ProxyClient, access: Box<dyn ProxyAccess>) -> Option<Self> {
         hub.count_session()?;
+        Some(Self::insert(hub, client, access, Presence::Connected))
+    }
+
+    /// Opens the session of a client whose stream is refused. The limit of sessions does not count it.
+    pub fn open_absent(hub: &Hub, client: ProxyClient, access: Box<dyn ProxyAccess>) -> Self {
+        Self::insert(hub, client, access, Presence::Absent)
+    }
+
+    fn insert(hub: &Hub, client: ProxyClient, access: Box<dyn ProxyAccess>, presence: Presence) -> Self {
         let name = (0..=client.node_id.len()).rev();
         let woken = Arc::<Notify>::default();
         let proxy = Proxy {
@@ -68,8 +77,8 @@ impl ProxySession {
             client,
             access,
             opened_at: hub.now(),
-            presence: Presence::Connected,
-            absent_since: None,
+            presence,
+            absent_since: (presence == Presence::Absent).then(|| hub.now()),
             readable: ReadableServices::matching([]),
             services: BTreeMap::new(),
             sequence: 0,
@@ -87,11 +96,11 @@ impl ProxySession {
         let number = table.last_number;
         table.by_session.extend(proxy.watcher.session.map(|id| (id, number)));
         table.open.insert(number, proxy);
-        Some(Self {
+        Self {
             hub: hub.clone(),
             number,
             woken,
-        })
+        }
     }
 
     /// Sets the services that the client may read at a revision. All its services become due.

@@ -1,4 +1,4 @@
-//! Keeps the session of a stream that has ended while its client was silent, or for lack of memory.
+//! Keeps the session of a stream that has ended while its client was silent, or at a limit of the member.
 //!
 //! Such a client may be cut off and still call its last endpoints, so barriers have to name it until it returns, or
 //! an operator dismisses it.
@@ -15,6 +15,7 @@ use tokio::{
 };
 
 use super::Stream;
+use crate::resources::Kind;
 
 /// A client that has sent data this shortly before the end of its stream knows of the end.
 const HEARD_WITHIN: Duration = Duration::from_secs(1);
@@ -50,9 +51,15 @@ impl Drop for Stream {
         let Ok(share) = self.shared.absent_names.acquire(self.call.caller(), memory) else {
             return;
         };
+        if self.is_resumed && !self.types[Kind::Endpoints as usize].is_requested {
+            // The client has the endpoints of its clusters and listeners from an earlier stream.
+            for service in self.types.iter().flat_map(|it| it.subscriptions.services()) {
+                self.session.watch(service);
+            }
+        }
         self.session.mark_absent();
         let cause = if is_evicted {
-            "the member had no memory for the stream"
+            "the member had no room for the stream"
         } else {
             "the client has fallen silent"
         };

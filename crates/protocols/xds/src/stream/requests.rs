@@ -32,7 +32,16 @@ impl Stream {
         self.handle(Request::decode(self.variant, &message)?).await
     }
 
-    pub(super) async fn handle(&mut self, mut request: Request) -> Result<(), Error> {
+    /// Lists the clusters of a wildcard even after an error: they show which endpoints a refused client still calls.
+    pub(super) async fn handle_first(&mut self) -> Result<(), Error> {
+        let Some(first) = self.first.take() else {
+            return Ok(());
+        };
+        let handled = self.handle(*first).await;
+        handled.and(self.take_changes(Kind::Clusters).await)
+    }
+
+    async fn handle(&mut self, mut request: Request) -> Result<(), Error> {
         let Some(kind) = Kind::ALL.into_iter().find(|kind| kind.type_url() == request.type_url) else {
             // The end of the stream would also stop the types that are served.
             let type_url = short_text(request.type_url.as_bytes());
@@ -54,15 +63,18 @@ impl Stream {
             Variant::StateOfTheWorld => self.replace_names(kind, &request.names),
             Variant::Delta => self.change_names(kind, &request, is_first),
         };
-        self.count_names()?;
-        if let Some(session) = self.session_id.filter(|_| is_first && kind == Kind::Endpoints) {
+        let counted = self.count_names();
+        if let Some(session) = self
+            .session_id
+            .filter(|_| counted.is_ok() && is_first && kind == Kind::Endpoints)
+        {
             self.shared.evictions.record_return(session);
         }
         let is_rejecting = self.types.iter().any(|it| it.subscriptions.has_rejected());
         self.session.set_rejecting(is_rejecting);
         drop(request);
         self.spend(count, TIME_PER_NAME).await;
-        Ok(())
+        counted
     }
 
     /// Waits until this member has the state that the client has from an earlier stream.

@@ -116,7 +116,7 @@ impl Stream {
         Ok(response)
     }
 
-    async fn take_changes(&mut self, kind: Kind) -> Result<(), Error> {
+    pub(super) async fn take_changes(&mut self, kind: Kind) -> Result<(), Error> {
         let resources = &mut self.types[kind as usize];
         // The rest of a long response comes first, so that frequent changes cannot displace it.
         if kind == Kind::Endpoints && !mem::take(&mut resources.was_full) {
@@ -134,8 +134,9 @@ impl Stream {
                     let problem = format!("the wildcard lacks services beyond its limit of {LISTED_MAX}: set patterns");
                     self.session.report_problem(problem);
                 }
-                self.count_names()?;
+                let counted = self.count_names();
                 self.spend(count, TIME_PER_INSTANCE).await;
+                counted?;
             }
         }
         Ok(())
