@@ -1,8 +1,9 @@
 //! Lists, deltas and formats.
 
-use std::io::Read as _;
+use std::{io::Read as _, time::Duration};
 
 use flate2::read::GzDecoder;
+use quorate_tests::{ensure, eventually};
 use serde_json::json;
 
 use super::{Eureka, address, line, lines, start, text};
@@ -104,6 +105,7 @@ async fn delta_has_the_last_change_of_each_instance_and_sometimes_a_hash_that_ca
 
 /// The deltas are those of a client that has missed the restart, and the full fetch is that of a new client beside it.
 #[tokio::test]
+#[ignore = "long: eureka"]
 async fn each_xml_client_of_a_host_gets_a_refresh_after_a_restart_unless_its_heartbeats_fail() {
     let cluster = start(1).await;
     let (eureka, xml) = (Eureka::of(&cluster, 1), HttpApi::at(address(&cluster, 1)));
@@ -115,19 +117,19 @@ async fn each_xml_client_of_a_host_gets_a_refresh_after_a_restart_unless_its_hea
     assert_eq!(xml.get("/eureka/apps").await.status, 200);
 
     let is_refresh = async || text(&xml.get("/eureka/apps/delta").await).contains("UP_1_REFRESH_1_");
-    for _ in 0..200 {
+    let mut refreshes = 0;
+    eventually(Duration::from_secs(180), "20 clients get a refresh", async || {
+        for _ in 0..10 {
+            refreshes += u32::from(is_refresh().await);
+        }
+        ensure(refreshes >= 20, format!("{refreshes} refreshes"))
+    })
+    .await;
+    for _ in 0..DELTAS {
         let heartbeat = xml
             .send("PUT", "/eureka/apps/SHOP/a?lastDirtyTimestamp=never", "")
             .await;
         assert_eq!(heartbeat.status, 400);
         assert!(!is_refresh().await);
     }
-    let mut refreshes = 0;
-    for _ in 0..2_000 {
-        refreshes += u32::from(is_refresh().await);
-        if refreshes == 20 {
-            return;
-        }
-    }
-    panic!("only {refreshes} of 20 clients got a refresh");
 }

@@ -19,6 +19,9 @@ use crate::{
 /// The requests that get the same state. Further ones wait for the next one.
 const WAITING_MAX: usize = 1_024;
 
+/// The entries up to this revision form a cluster, and cannot both register and remove an instance.
+const FORMATION_REVISION_MAX: u64 = 3;
+
 /// The source of states of the catalog.
 #[derive(Debug)]
 pub(crate) struct Follower {
@@ -121,7 +124,7 @@ async fn replace(catalog: &mut Catalog, state: &ReadableCatalog, clock: &dyn Clo
             consume_budget().await;
         }
     }
-    if catalog.revision != state.revision() {
+    if catalog.revision != state.revision() && state.revision().get() > FORMATION_REVISION_MAX {
         catalog.history.gaps = Gaps {
             change: Some(now),
             removal: Some(now),

@@ -37,6 +37,11 @@ impl Refusal {
         Self::new(Reason::NotFound, "")
     }
 
+    /// Whether the request is at fault, and not the member.
+    pub(crate) fn is_client_error(&self) -> bool {
+        self.code.is_client_error()
+    }
+
     /// The body has a format or an encoding that is not supported.
     pub(crate) fn unsupported_body(text: &str) -> Self {
         Self {

@@ -17,8 +17,17 @@ use crate::{
     request::Request,
 };
 
-/// The deltas without a failure before a refresh. The first response to each client of a host should be among them.
+/// The deltas without a failure before a refresh. They cover the first responses to a few clients with any interval.
 const QUIET_DELTAS: u32 = 20;
+
+/// The time without a failure before a refresh. It covers the first responses to all clients with the default interval.
+const QUIET_TIME: Duration = Duration::from_secs(40);
+
+/// The gaps that postpone one refresh. A client with a long interval has a gap before each delta.
+const POSTPONING_GAPS_MAX: u32 = 3;
+
+/// The time from a rejected write to the delta of its client, which may wait 5 s for each of two silent members.
+const REJECTION_TIME: Duration = Duration::from_secs(12);
 
 /// How long each random repair is a refresh, after a gap. A client with the default interval gets five in this time.
 const REFRESH_TIME: Duration = Duration::from_secs(3_600);
@@ -26,7 +35,7 @@ const REFRESH_TIME: Duration = Duration::from_secs(3_600);
 /// At other times, one of this many repairs is a refresh, for a client whose absence a further client of its host hides.
 const RARE_REFRESH_INTERVAL: u32 = 50;
 
-/// Limits the records to about 7 MiB. Further hosts get only the random repairs, even after a failure.
+/// Limits the records to about 10 MiB. Further hosts get only the random repairs, even after a failure.
 const HOSTS_MAX: usize = 50_000;
 
 /// How a delta repairs a wrong cache.
@@ -61,7 +70,13 @@ struct Record {
     fetched_at: Duration,
     /// The number of further deltas without a refresh, because they may follow a failure.
     quiet_deltas: u32,
-    needs_refresh: bool,
+    /// The time of the first of those deltas.
+    quiet_since: Duration,
+    /// The number of further deltas that may follow a rejected write.
+    rejections: u32,
+    rejected_at: Duration,
+    /// The gaps since the host needs a refresh; 0 if it needs none.
+    unrepaired_gaps: u32,
     /// The time of the last refresh that the host needed.
     refreshed_at: Option<Duration>,
 }
@@ -124,17 +139,22 @@ impl Repairs {
         let needs_refresh = mem::replace(&mut record.readable, readable) != readable
             || fetched_at <= gaps.removal
             || (has_missed_changes && fetched_at <= gaps.application);
-        // Further gaps postpone no refresh: a client with a long interval has a gap before each delta.
-        if !record.needs_refresh && (needs_refresh || has_missed_changes) {
-            (record.needs_refresh, record.quiet_deltas) = (needs_refresh, QUIET_DELTAS);
+        let follows_rejection = record.rejections > 0 && now < record.rejected_at + REJECTION_TIME;
+        record.rejections = if follows_rejection { record.rejections - 1 } else { 0 };
+        if (needs_refresh || has_missed_changes) && record.unrepaired_gaps < POSTPONING_GAPS_MAX {
+            record.unrepaired_gaps += u32::from(needs_refresh || record.unrepaired_gaps > 0);
+            record.quiet_deltas = QUIET_DELTAS;
             // This request probably follows a failure, and an incomplete repair could make the hash differ.
-            return (!needs_refresh).then_some(Repair::FullDelta);
+            return (record.unrepaired_gaps == 0).then_some(Repair::FullDelta);
         }
-        if record.quiet_deltas > 0 {
-            record.quiet_deltas -= 1;
+        if record.quiet_deltas == QUIET_DELTAS {
+            record.quiet_since = now;
+        }
+        if follows_rejection || record.quiet_deltas > 0 || now < record.quiet_since + QUIET_TIME {
+            record.quiet_deltas = record.quiet_deltas.saturating_sub(1);
             return (random.is_some() || (has_missed_changes && !needs_refresh)).then_some(Repair::FullDelta);
         }
-        if mem::take(&mut record.needs_refresh) {
+        if mem::take(&mut record.unrepaired_gaps) > 0 {
             record.refreshed_at = Some(now);
             return Some(Repair::Refresh);
         }
@@ -145,6 +165,13 @@ impl Repairs {
     pub(crate) fn record_failure(&mut self, host: Host) {
         if let Some(record) = self.hosts.get_mut(&host) {
             record.quiet_deltas = QUIET_DELTAS;
+        }
+    }
+
+    /// Exempts one delta from refreshes. A client with a wrong configuration must not postpone those of its whole host.
+    pub(crate) fn record_rejection(&mut self, host: Host, now: Duration) {
+        if let Some(record) = self.hosts.get_mut(&host) {
+            (record.rejections, record.rejected_at) = (QUIET_DELTAS.min(record.rejections + 1), now);
         }
     }
 
@@ -231,7 +258,7 @@ mod tests {
         assert_eq!(poll(&mut repairs, Gaps::default(), 2..100), [(23, Refresh)]);
         assert_eq!(
             refreshes(&mut repairs, Gaps::default(), 100..300, FullDelta),
-            Vec::from_iter(100..143)
+            (100..143).collect::<Vec<_>>()
         );
     }
 
@@ -241,7 +268,7 @@ mod tests {
         repairs.record_full_fetch(HOST, ALL, INTERVAL);
         assert_eq!(
             refreshes(&mut repairs, RESTART, 2..200, FullDelta),
-            Vec::from_iter(22..120)
+            (22..120).collect::<Vec<_>>()
         );
     }
 
@@ -262,7 +289,25 @@ mod tests {
             let change = now.checked_sub(RETENTION);
             repairs.select(HOST, ALL, Gaps { change, ..RESTART }, now, None) == Some(Refresh)
         });
-        assert_eq!(selected.collect::<Vec<_>>(), [22]);
+        assert_eq!(selected.collect::<Vec<_>>(), [24]);
+    }
+
+    #[test]
+    fn first_responses_to_many_clients_of_a_host_have_no_refresh() {
+        let mut repairs = Repairs::default();
+        let mut select = |now| repairs.select(HOST, ALL, RESTART, now, Some(Refresh));
+        assert!((1..=1_000).all(|client| select(INTERVAL * client / 1_000) != Some(Refresh)));
+        assert_eq!(select(2 * INTERVAL), Some(Refresh));
+    }
+
+    #[test]
+    fn rejected_write_exempts_only_a_delta_that_follows_at_once() {
+        let mut repairs = Repairs::default();
+        poll(&mut repairs, RESTART, 1..30);
+        repairs.record_rejection(HOST, INTERVAL * 30);
+        assert_eq!(refreshes(&mut repairs, RESTART, 30..32, Refresh), [31]);
+        repairs.record_rejection(HOST, INTERVAL * 31);
+        assert_eq!(refreshes(&mut repairs, RESTART, 32..33, Refresh), [32]);
     }
 
     #[test]

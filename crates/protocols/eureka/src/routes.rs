@@ -218,11 +218,12 @@ impl Route {
         });
         let result = call.run(handling).await;
         // A registration follows a heartbeat with 404, and decides whether the client has failed.
-        if result
-            .as_ref()
-            .is_err_and(|refusal| refusal.reason() != Reason::NotFound)
-        {
-            shared.repairs().record_failure(Host::of(request));
+        if let Some(refusal) = result.as_ref().err().filter(|it| it.reason() != Reason::NotFound) {
+            if refusal.is_client_error() && !request.head.method.is_safe() {
+                (shared.repairs()).record_rejection(Host::of(request), call.registry().clock().now());
+            } else {
+                shared.repairs().record_failure(Host::of(request));
+            }
         }
         result
     }
