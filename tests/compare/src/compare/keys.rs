@@ -96,7 +96,6 @@ pub(super) async fn measure_overwrites(cluster: &Cluster, puts: u64) -> Result<W
     })
 }
 
-/// A plan with the same number of connections to each member.
 fn plan(cluster: &Cluster, callers: usize, rate: Option<u32>, time: Duration) -> Result<LoadPlan, Error> {
     let plan = LoadPlan {
         endpoints: cluster.addresses().to_vec(),
@@ -109,6 +108,14 @@ fn plan(cluster: &Cluster, callers: usize, rate: Option<u32>, time: Duration) ->
         time,
         pids: Vec::new(),
     };
+    balanced(plan)
+}
+
+/// The plan with the same number of connections to each member.
+pub(super) fn balanced(plan: LoadPlan) -> Result<LoadPlan, Error> {
+    if plan.endpoints.is_empty() {
+        return Ok(plan);
+    }
     let connections = plan.checked()?.connections;
     Ok(LoadPlan {
         connections: connections.map(|count| count.next_multiple_of(plan.endpoints.len())),

@@ -156,7 +156,7 @@ async fn measure(
                 time,
                 pids: Vec::new(),
             };
-            result_of_calls(cluster, &cluster.run_load(&plan).await?)
+            result_of_calls(cluster, &cluster.run_load(&keys::balanced(plan)?).await?)
         }
         Measurement::Watch { watchers } => measure_watchers(cluster, watchers, time, watch).await,
         Measurement::Memory { leases } => {
@@ -233,7 +233,9 @@ async fn measure_watchers(
         pids: Vec::new(),
     };
     let figures = watch(cluster.peer(), &plan).await?;
-    if figures.broken > 0 || figures.deliveries == 0 {
+    // Blocking queries skip changes.
+    let has_lost = figures.lost > 0 && cluster.peer() != Peer::Consul;
+    if has_lost || figures.broken > 0 || figures.deliveries == 0 {
         let (name, notes) = (cluster.peer().name(), figures.notes.join("; "));
         return Err(Error::Target(format!("watchers of {name} have failed: {notes}")));
     }
