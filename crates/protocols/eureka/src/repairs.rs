@@ -137,8 +137,7 @@ impl Repairs {
         let fetched_at = Some(mem::replace(&mut record.fetched_at, now));
         let has_missed_changes = fetched_at <= gaps.change;
         let needs_refresh = mem::replace(&mut record.readable, readable) != readable
-            || fetched_at <= gaps.removal
-            || (has_missed_changes && fetched_at <= gaps.application);
+            || (has_missed_changes && fetched_at <= gaps.removal.max(gaps.application));
         let follows_rejection = record.rejections > 0 && now < record.rejected_at + REJECTION_TIME;
         record.rejections = if follows_rejection { record.rejections - 1 } else { 0 };
         if (needs_refresh || has_missed_changes) && record.unrepaired_gaps < POSTPONING_GAPS_MAX {
@@ -236,6 +235,9 @@ mod tests {
         let (mut repairs, mut gaps) = (Repairs::default(), RESTART);
         repairs.record_full_fetch(HOST, ALL, INTERVAL);
         assert_eq!(poll(&mut repairs, gaps, 2..50), []);
+        // Deltas still contain a recent removal that a flood has displaced from full deltas.
+        let removal = Some(INTERVAL * 49);
+        assert_eq!(poll(&mut repairs, Gaps { removal, ..gaps }, 50..51), []);
         gaps.change = Some(INTERVAL * 50);
         assert_eq!(poll(&mut repairs, gaps, 60..100), [(60, FullDelta)]);
         (gaps.change, gaps.application) = (Some(INTERVAL * 100), Some(INTERVAL * 100));
