@@ -190,20 +190,25 @@ impl Stream {
             names: None,
             _share: share,
         });
-        stream.check_token().await?;
-        stream.catalog()?;
+        stream.admit(refusal).await?;
+        Ok(stream)
+    }
+
+    /// Checks a new stream. After a `refusal`, barriers wait for the services of its first request.
+    async fn admit(&mut self, refusal: Option<Error>) -> Result<(), Error> {
+        self.check_token().await?;
+        self.catalog()?;
         if let Some(error) = refusal {
-            let _is_refused_anyway = stream.handle_first().await;
-            stream.note_end(&error);
+            let _is_refused_anyway = self.handle_first().await;
+            self.note_end(&error);
             return Err(error);
         }
-        let recorded = stream.call.registry().record_xds_use(RECORD_TIME).await;
+        let recorded = self.call.registry().record_xds_use(RECORD_TIME).await;
         recorded.map_err(|error| {
             let message =
                 format!("the first xDS client of a cluster needs a quorum: retry, or use another member ({error})");
             Error::new(Reason::NoQuorum, message)
-        })?;
-        Ok(stream)
+        })
     }
 
     /// Waits for the next response. None if the client has ended its requests.
