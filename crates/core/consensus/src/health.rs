@@ -17,7 +17,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -67,6 +67,8 @@ pub(crate) struct Health {
     pub(crate) causes: Causes,
     pub(crate) snapshot_transfers: SnapshotTransfers,
     pub(crate) catch_ups: CatchUps,
+    /// The first index after the requested purges.
+    pub(crate) log_start: AtomicU64,
 }
 
 /// A conclusion that other tasks read without a lock.
@@ -123,6 +125,7 @@ impl Health {
             causes: Causes::default(),
             snapshot_transfers: SnapshotTransfers::default(),
             catch_ups: CatchUps::default(),
+            log_start: AtomicU64::default(),
         }
     }
 

@@ -3,7 +3,7 @@
 //! openraft triggers a snapshot after a number of entries, and never builds two at once. It does not consider the size
 //! of the entries.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::atomic::Ordering};
 
 use async_recursion::async_recursion as boxed;
 use openraft::async_runtime::WatchReceiver as _;
@@ -92,6 +92,7 @@ impl Consensus {
         let keep_from = self.health.catch_ups.first_needed(optional, &self.matched_indexes());
         if keep_from > self.log.range().start {
             let _ = self.raft.trigger().purge_log(keep_from - 1).await;
+            self.health.log_start.fetch_max(keep_from, Ordering::Relaxed);
         }
     }
 }

@@ -1,6 +1,10 @@
 //! The client side of the raft protocol: one client for each peer and purpose.
 
-use std::{fmt, io, sync::Arc, time::Duration};
+use std::{
+    fmt, io,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use futures::{Stream, StreamExt as _, TryStreamExt as _, future, stream};
 use openraft::{
@@ -15,7 +19,10 @@ use openraft::{
 };
 use quorate_model::MemberLabel;
 use quorate_proto::peer as pb;
-use tokio::time::{Instant, timeout};
+use tokio::{
+    sync::oneshot,
+    time::{Instant, timeout},
+};
 use tonic::{Status, Streaming};
 
 use super::{
@@ -243,7 +250,8 @@ impl PeerClient {
         let in_flight = Arc::new(InFlight::default());
         let sent = Arc::clone(&in_flight);
         let requests = Arc::clone(&self.next_round).merge_commits(requests);
-        let requests = requests.map(move |request| {
+        let (open, closed) = oneshot::channel();
+        let requests = requests.take_until(closed).map(move |request| {
             let is_commit_notice = sent.note(&request);
             pb::AppendRequest {
                 is_commit_notice,
@@ -263,6 +271,7 @@ impl PeerClient {
             leadership,
             responses: response.into_inner(),
             in_flight,
+            _open: open,
         })
     }
 
@@ -530,6 +539,8 @@ struct AppendResponses<'a> {
     leadership: LeaderId,
     responses: Streaming<pb::AppendResponse>,
     in_flight: Arc<InFlight>,
+    /// Ends the requests when it is dropped. The connection could otherwise go on to read entries that raft has purged.
+    _open: oneshot::Sender<()>,
 }
 
 // === impl AppendResponses ===
@@ -555,6 +566,13 @@ impl AppendResponses<'_> {
             let Some(response) = response else { return Ok(None) };
             let result = wire::append_result_from_wire(response).map_err(|error| unreachable(&error))?;
             self.peer.note_append_result(self.leadership, &result);
+            // Raft purges no entries that a stream has yet to send, so a slow peer would fill the disk of the leader.
+            let log_start = self.peer.health.log_start.load(Ordering::Relaxed);
+            if matches!(&result, Ok(Some(matched)) if matched.index + 1 < log_start) {
+                return Err(
+                    unreachable(&io::Error::other("the member is too far behind, and needs a snapshot")).into(),
+                );
+            }
             if !self.in_flight.is_ambiguous(&result) {
                 return Ok(Some(result));
             }

@@ -1,9 +1,10 @@
 //! `/v1/agent/check`: adds and removes checks, and records the results of TTL checks.
 
-use std::sync::Arc;
+use std::{future::pending, sync::Arc, time::Duration};
 
 use quorate_consul_mapping::attributes::{self, Attributes, ServiceId};
 use quorate_model::{CheckName, ResolvedInstance, Verdict};
+use tokio::time::sleep;
 
 use super::{
     plan::{Plan, execute},
@@ -16,6 +17,9 @@ use crate::{
     refusal::Refusal,
     request::check::{CheckDefinition, parse_status},
 };
+
+/// How long a passing report waits for a current state before it renews its leases. Below the timeouts of clients.
+const EARLY_RENEWAL_DELAY: Duration = Duration::from_millis(500);
 
 /// Adds a check to a service or to the node of the client.
 pub(crate) async fn register(call: Arc<Call>) -> Result<(), Refusal> {
@@ -93,7 +97,25 @@ pub(crate) async fn update(call: Arc<Call>) -> Result<(), Refusal> {
 }
 
 async fn report(call: &Call, verdict: Verdict, output: &str) -> Result<(), Refusal> {
-    execute(call, |plan| plan_report(plan, verdict, output)).await
+    let renewal = async {
+        sleep(EARLY_RENEWAL_DELAY).await;
+        let _report_has_the_result = Box::pin(renew_early(call, output)).await;
+        pending().await
+    };
+    tokio::select! {
+        biased;
+        result = execute(call, |plan| plan_report(plan, verdict, output)) => result,
+        never = renewal, if verdict == Verdict::Passing => never,
+    }
+}
+
+/// Keeps a passing check from expiring while this member is behind, for example with the writes of other callers.
+async fn renew_early(call: &Call, output: &str) -> Result<(), Refusal> {
+    let plan = Plan::new(call, call.view()?, false);
+    plan_report(plan, Verdict::Passing, output)
+        .await?
+        .commit_renewals()
+        .await
 }
 
 /// A repeated status only renews leases.

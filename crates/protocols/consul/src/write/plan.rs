@@ -78,15 +78,19 @@ where
 impl<'a> Plan<'a> {
     /// Reads a state with the earlier writes through all members.
     async fn begin(call: &'a Call, is_continued: bool) -> Result<Self, Refusal> {
-        Ok(Self {
-            view: call.view_for_write().await?,
+        Ok(Self::new(call, call.view_for_write().await?, is_continued))
+    }
+
+    pub(super) fn new(call: &'a Call, view: View, is_continued: bool) -> Self {
+        Self {
+            view,
             call,
             batch: AtomicBatch::default(),
             renewals: Vec::new(),
             len: 0,
             is_partial: false,
             is_continued,
-        })
+        }
     }
 
     /// Whether the cluster has atomic batches, and the rules for the deadlines of checks.
@@ -189,6 +193,14 @@ impl<'a> Plan<'a> {
             generation: None,
             patch,
         });
+        Ok(())
+    }
+
+    /// Renews the leases of a plan without changes. The view of such a plan may be outdated.
+    pub(super) async fn commit_renewals(self) -> Result<(), Refusal> {
+        if self.is_atomic() && self.batch.mutations().next().is_none() {
+            self.commit().await?;
+        }
         Ok(())
     }
 
