@@ -300,7 +300,7 @@ impl Stream {
 
     /// Takes the part of the member's memory for names that the stream needs now.
     fn count_names(&mut self) -> Result<(), Error> {
-        let count = self.names_memory();
+        let count = self.types.iter().map(|it| it.subscriptions.memory()).sum::<usize>() + self.slots.memory();
         self.names
             .take_if(|(counted, _)| !(count..=2 * count).contains(counted));
         if self.names.is_none() {
@@ -316,10 +316,6 @@ impl Stream {
             self.names = Some((count, share));
         }
         Ok(())
-    }
-
-    fn names_memory(&self) -> usize {
-        self.types.iter().map(|it| it.subscriptions.memory()).sum::<usize>() + self.slots.memory()
     }
 
     fn subscriptions(&mut self, kind: Kind) -> &mut Subscriptions {

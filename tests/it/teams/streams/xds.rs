@@ -153,3 +153,40 @@ async fn drain_waits_for_a_client_whose_return_is_refused() {
         assert_drain_has_one_laggard(&api, 8_000).await;
     }
 }
+
+#[tokio::test]
+#[ignore = "long: teams"]
+async fn drain_waits_for_a_refused_client_beyond_the_memory_for_missing_clients() {
+    let mut environment = ProcessEnvironment::default();
+    (environment.variables).push(("QUORATE_WATCH_STREAMS_MAX".to_owned(), "20".into()));
+    let site = Site::start(environment, "a").await;
+    let (api, channel) = (site.native().await, wire::channel(site.cluster.member(1)).await);
+    register(&api, 1..3).await;
+    let open = |names: &[String], version: &str| {
+        let mut stream = Ads::new(channel.clone(), false, node("proxy", &[]), Some(&site.token));
+        stream.resume(CLUSTERS, names, &["a-db"], version);
+        stream
+    };
+    let (db, mut versions, mut streams) = (["a-db".to_owned()], Vec::new(), Vec::new());
+    for _ in 0..110 {
+        versions.push(open(&db, "").accept().await.version);
+    }
+    for _ in 0..20 {
+        let mut stream = open(&db, "");
+        drop(stream.try_next().await);
+        streams.push(stream);
+    }
+    let invented: Vec<_> = (0..9_900).map(|number| format!("a-{number:060}")).collect();
+    for version in &versions[1..] {
+        open(&invented, version).try_next().await.map(drop).unwrap_err();
+    }
+    open(&["a-web".to_owned()], &versions[0])
+        .try_next()
+        .await
+        .map(drop)
+        .unwrap_err();
+    let line = "POST /v1/services/a-web/instances/1/drain?propagate.timeoutMs=8000".to_owned();
+    let drained = api.call((line, json!({}))).await;
+    assert_eq!(drained["propagation"]["laggardCount"], 1, "{drained}");
+    assert!(drained.to_string().contains("several"), "{drained}");
+}

@@ -130,18 +130,36 @@ impl MissingClients {
             }
             is_kept
         });
-        let mut sessions = (1..=SUMMARIES_MAX).filter_map(|number| SessionId::try_from(u64::MAX - number).ok());
+        let mut sessions = summary_sessions();
         for (member, services) in used {
-            let services: Vec<u64> = services.into_iter().collect();
-            for services in services.chunks(SUMMARY_SERVICES_MAX) {
-                let mut summary = RosterClient::unknown(SUMMARY_ADDRESS);
-                if let Some(session) = sessions.next() {
-                    (summary.watcher.session, summary.services) = (Some(session), services.into());
-                    self.insert(member, summary);
-                } else {
-                    summary.former_member = Some(member);
-                    self.clients.insert((member, None), summary);
-                }
+            self.fill_summaries(member, services, &mut sessions);
+        }
+    }
+
+    /// Adds the services of a client to the summaries of its member. Returns whether these lacked any service.
+    pub(super) fn add_to_summaries(&mut self, member: MemberId, mut services: BTreeSet<u64>) -> bool {
+        for summary in summary_sessions().filter_map(|id| self.clients.get(&(member, Some(id)))) {
+            services.retain(|hash| summary.services.binary_search(hash).is_err());
+        }
+        let has_new = !services.is_empty();
+        self.fill_summaries(member, services, summary_sessions());
+        has_new
+    }
+
+    fn fill_summaries(&mut self, member: MemberId, services: BTreeSet<u64>, mut ids: impl Iterator<Item = SessionId>) {
+        let mut services = services.into_iter();
+        while services.len() > 0 {
+            let mut summary = RosterClient::unknown(SUMMARY_ADDRESS);
+            let Some(id) = ids.next() else {
+                summary.former_member = Some(member);
+                self.clients.insert((member, None), summary);
+                return;
+            };
+            let used = self.clients.get(&(member, Some(id))).map_or(0, |it| it.services.len());
+            if used < SUMMARY_SERVICES_MAX {
+                summary.services = services.by_ref().take(SUMMARY_SERVICES_MAX - used).collect();
+                summary.watcher.session = Some(id);
+                self.insert(member, summary);
             }
         }
     }
@@ -202,6 +220,10 @@ impl MissingClients {
             .filter(|(_, it)| it.mirror.is_none() && it.uses(scope));
         users.map(|(key, it)| it.lagging(self.is_long_missing(*key))).collect()
     }
+}
+
+fn summary_sessions() -> impl Iterator<Item = SessionId> {
+    (1..=SUMMARIES_MAX).filter_map(|number| SessionId::try_from(u64::MAX - number).ok())
 }
 
 #[cfg(test)]

@@ -10,8 +10,12 @@ use std::{
 use quorate_model::{ReadableServices, Revision, ServiceKey, SessionId, TokenId};
 use tokio::sync::Notify;
 
-use super::{Marks, Presence, Proxy, earliest, lowered};
+use super::{Marks, Presence, Proxy, earliest, lowered, roster::service_hash};
 use crate::{Hub, Watcher, disconnected::DisconnectedSession};
+
+/// The approximate memory of a session without its services, and of a service beside twice its name.
+const SESSION_LEN: usize = 4 << 10;
+const SERVICE_LEN: usize = 300;
 
 /// The client of an xDS stream. Its texts are short, and have no control characters.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -252,6 +256,35 @@ impl ProxySession {
             self.hub.proxies().table().note_in_roster(self.number);
         }
         self.hub.notify_ack_waiters();
+    }
+
+    /// The approximate memory of the session.
+    pub fn memory(&self) -> usize {
+        let len = |key: &ServiceKey| SERVICE_LEN + 2 * (key.namespace.as_str().len() + key.service.as_str().len());
+        SESSION_LEN + self.with(|proxy| proxy.services.keys().map(len).sum::<usize>())
+    }
+
+    /// Records a missing client whose session the member cannot keep. Barriers wait for its services until a
+    /// dismissal. Clients can invent names, so a service counts only if it `exists` or has had endpoints.
+    pub fn add_to_summary(&self, exists: impl Fn(&ServiceKey) -> bool) {
+        let table = self.hub.proxies().table();
+        let services = table
+            .open
+            .get(&self.number)
+            .into_iter()
+            .flat_map(|proxy| &proxy.services);
+        let readable = services.filter(|(_, marks)| marks.is_readable);
+        let keys: Vec<_> = readable
+            .map(|(key, _)| (key.clone(), table.served.contains(key)))
+            .collect();
+        let Some(member) = table.member else { return };
+        drop(table);
+        let used = keys.iter().filter(|(key, is_served)| *is_served || exists(key));
+        let hashes = used.map(|(key, _)| service_hash(key)).collect();
+        let mut copies = self.hub.proxies().copies();
+        if copies.missing.add_to_summaries(member, hashes) {
+            (copies.has_changed, copies.uses_xds) = (true, true);
+        }
     }
 
     /// Whether a barrier may still wait for the client: it has a service that it may read, and was not dismissed.

@@ -9,6 +9,7 @@ use std::{
 };
 
 use quorate_gateway::{ClientConnection, Error, Reason};
+use quorate_model::ServiceKey;
 use tokio::{
     runtime::Handle,
     time::{Instant, sleep},
@@ -19,9 +20,6 @@ use crate::resources::Kind;
 
 /// A client that has sent data this shortly before the end of its stream knows of the end.
 const HEARD_WITHIN: Duration = Duration::from_secs(1);
-
-/// The approximate memory of a session without its names.
-const SESSION_LEN: usize = 4 << 10;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -47,16 +45,26 @@ impl Drop for Stream {
         let Some(runtime) = Handle::try_current().ok().filter(|_| is_silent() || eviction.is_some()) else {
             return;
         };
-        let memory = SESSION_LEN + self.names_memory();
-        let Ok(share) = self.shared.absent_names.acquire(self.call.caller(), memory) else {
-            return;
-        };
         if self.is_resumed && !self.types[Kind::Endpoints as usize].is_requested {
             // The client has the endpoints of its clusters and listeners from an earlier stream.
             for service in self.types.iter().flat_map(|it| it.subscriptions.services()) {
                 self.session.watch(service);
             }
         }
+        let Ok(share) = (self.shared.absent_names).acquire(self.call.caller(), self.session.memory()) else {
+            if (eviction.is_some() || !self.session.has_successor())
+                && let Ok(catalog) = self.call.registry().catalog()
+            {
+                let exists = |key: &ServiceKey| {
+                    catalog
+                        .services_in_any_case(&key.namespace, &key.service)
+                        .next()
+                        .is_some()
+                };
+                self.session.add_to_summary(exists);
+            }
+            return;
+        };
         self.session.mark_absent();
         let cause = if is_evicted {
             "the member had no room for the stream"

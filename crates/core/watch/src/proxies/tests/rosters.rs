@@ -123,6 +123,21 @@ async fn client_is_named_until_it_arrives_at_any_member_or_is_dismissed() {
 }
 
 #[tokio::test]
+async fn summary_keeps_the_existing_and_readable_services_until_a_dismissal() {
+    let own = TestHub::serving(1);
+    for (session, name) in [(1, "wiki"), (2, "wrong"), (3, "db")] {
+        let stream = own.open_session(session, "shop/w*");
+        stream.watch(&service(name));
+        stream.add_to_summary(|key| *key != service("wrong"));
+    }
+    let own = own.restarted();
+    let counts = || ["web", "wiki", "wrong", "db"].map(|it| own.missing_in(WatchScope::Service(service(it))).len());
+    assert_eq!(counts(), [1, 1, 0, 0]);
+    assert_eq!(own.dismiss(Some("web"), Some("several")), 1);
+    assert_eq!(counts(), [0, 1, 0, 0]);
+}
+
+#[tokio::test]
 async fn silent_client_is_named_after_a_restart_of_its_member_unless_it_has_arrived_or_was_dismissed() {
     let (own, other) = (TestHub::serving(1), TestHub::serving_at(3, "c:1"));
     let streams = [1, 2, 3].map(|session| own.open_session(session, "shop/*"));
