@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod lag;
 pub(crate) mod resolvers;
 mod rules;
 

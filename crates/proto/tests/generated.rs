@@ -17,7 +17,7 @@ use prost_types::FileDescriptorSet;
 #[path = "generated/elements.rs"]
 mod elements;
 
-const FILES: [&str; 16] = [
+const FILES: [&str; 17] = [
     "quorate/registry/v1/registry.proto",
     "quorate/registry/v1/lease.proto",
     "quorate/registry/v1/watch.proto",
@@ -34,6 +34,7 @@ const FILES: [&str; 16] = [
     "quorate/peer/v1/peer.proto",
     "quorate/peer/v1/probes.proto",
     "quorate/peer/v1/timeline.proto",
+    "quorate/peer/v1/dns.proto",
 ];
 
 #[test]

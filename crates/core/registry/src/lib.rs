@@ -82,9 +82,11 @@ pub use membership::{
 };
 pub use propagation::{Laggard, LaggingSession, Propagation};
 pub use quorate_consensus::{
-    CallerQuery, Measurements, Member, MemberInfo, MemberList, MemberOutcome, MemberRequest, MemberRole,
-    MissingRecords, Observation, Problem, ProblemKind, Role, SelfTest, SilentMember, TargetRole,
+    CallerQuery, DnsQueries, DnsQuery, DnsResponse, Measurements, Member, MemberInfo, MemberList, MemberOutcome,
+    MemberRequest, MemberRole, MissingRecords, Observation, Problem, ProblemKind, Role, SelfTest, SilentMember,
+    TargetRole,
 };
+pub use quorate_state::Sender;
 pub use quorate_tls::TlsMode;
 pub use quorate_watch::{Awaited, Dismissal, ProxyClient, ProxySession, ProxyStatus, Waiter, WrittenScope, lower_case};
 pub use quotas::{ReadableUsage, TokenCount, UsageReport};

@@ -1,6 +1,7 @@
 //! Reads: each waits for the barrier of its consistency level, and uses an immutable view.
 
 mod freshness;
+mod lag;
 mod meter;
 mod read_index;
 

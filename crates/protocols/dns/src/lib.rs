@@ -4,10 +4,12 @@
 //! recursion: other names are refused.
 
 mod directory;
+mod forwarder;
 mod hosts;
 mod labels;
 mod message;
 mod name;
+mod peers;
 mod read_queues;
 mod reader;
 mod records;
@@ -18,11 +20,13 @@ mod templates;
 use std::sync::Arc;
 
 use quorate_gateway::Gateway;
+use quorate_registry::Tasks;
 use rand::rngs::StdRng;
 
 use resolver::Resolver;
 
 pub use hosts::{HostLookups, Hosts, ServiceHosts};
+pub use peers::serve_peers;
 pub use resolver::{QUERY, REVERSE_QUERY};
 pub use server::{Datagram, answer_datagrams, serve_tcp};
 
@@ -43,6 +47,8 @@ pub struct TimesToLive {
 pub struct Parts {
     /// Admits the queries. DNS clients have no tokens: all of them have its default token.
     pub gateway: Gateway,
+    /// Runs the requests to other members.
+    pub tasks: Tasks,
     /// How long clients may cache responses.
     pub ttl: TimesToLive,
     /// The datacenter in the names of Consul, in lower case.

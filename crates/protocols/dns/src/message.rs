@@ -35,7 +35,7 @@ const CHECKING_DISABLED: u8 = 0x10;
 const DNSSEC_OK: u8 = 0x80;
 
 /// The protocol that carries a message.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Transport {
     Udp,
     Tcp,
@@ -125,6 +125,35 @@ impl<'a> Request<'a> {
         key
     }
 
+    /// The query without the parts in which equal queries differ: the id, the letter case, and options.
+    pub(crate) fn canonical(&self) -> Vec<u8> {
+        let Envelope { head, edns, .. } = self.envelope;
+        let mut bytes = vec![0, 0, head[2] & REPEATED, head[3] & CHECKING_DISABLED];
+        let counts = [1, 0, 0, u16::from(edns.is_some())];
+        bytes.extend(counts.map(u16::to_be_bytes).as_flattened());
+        bytes.extend(self.key());
+        if let Some(edns) = edns {
+            edns.write(&mut bytes, self.envelope.len_max(), 0);
+        }
+        bytes
+    }
+
+    /// Makes the response to [`Self::canonical`] a response to this query. None if it is too short.
+    pub(crate) fn adopt(&self, response: &[u8]) -> Option<Vec<u8>> {
+        let head = self.envelope.head;
+        let records = response.get(head.len()..)?;
+        Some([&head[..2], &response[2..HEADER_LEN], &head[HEADER_LEN..], records].concat())
+    }
+
+    pub(crate) fn transport(&self) -> Transport {
+        self.envelope.transport
+    }
+
+    /// The approximate length of the response with an answer.
+    pub(crate) fn response_len(&self, answer: &Answer) -> usize {
+        self.envelope.whole_len(answer).min(self.envelope.len_max().into())
+    }
+
     /// The response with as many records as fit. The random number `draw` selects the first one.
     pub(crate) fn respond(&self, answer: &Answer, draw: usize) -> Vec<u8> {
         self.envelope.respond(answer, draw)
@@ -183,21 +212,21 @@ impl<'a> Envelope<'a> {
         }
     }
 
+    fn whole_len(&self, answer: &Answer) -> usize {
+        self.head.len() + answer.records.as_deref().map_or(0, Records::encoded_len) + answer.authority.len()
+    }
+
     fn respond(&self, answer: &Answer, draw: usize) -> Vec<u8> {
         let len_max = usize::from(self.len_max()) - self.edns.map_or(0, |_| OPT_LEN);
         let records = answer.records.as_deref();
-        let expected = self.head.len() + records.map_or(0, Records::encoded_len) + answer.authority.len();
-        let mut bytes = Vec::with_capacity(expected.min(len_max) + OPT_LEN);
+        let mut bytes = Vec::with_capacity(self.whole_len(answer).min(len_max) + OPT_LEN);
         bytes.extend_from_slice(self.head);
         let written = records.map(|records| records.write(&mut bytes, len_max, draw));
         let written = written.unwrap_or_default();
         // The longest question and an SOA record fit into 512 bytes.
         bytes.extend_from_slice(&answer.authority);
         if let Some(edns) = self.edns {
-            bytes.push(0);
-            bytes.extend(u16::from(RecordType::OPT).to_be_bytes());
-            bytes.extend(QUERY_LEN_MAX.to_be_bytes());
-            bytes.extend([answer.code.high(), 0, edns.flags & DNSSEC_OK, 0, 0, 0]);
+            edns.write(&mut bytes, QUERY_LEN_MAX, answer.code.high());
         }
         bytes[2] = bytes[2] & REPEATED | RESPONSE;
         if records.is_some() {
@@ -225,7 +254,25 @@ fn read_data<'a>(decoder: &mut BinDecoder<'a>) -> Option<&'a [u8]> {
     Some(decoder.read_slice(len.into()).ok()?.unverified())
 }
 
+// === impl Edns ===
+
+impl Edns {
+    /// Appends an OPT record without options.
+    fn write(self, bytes: &mut Vec<u8>, len_max: u16, high_code: u8) {
+        bytes.push(0);
+        bytes.extend(u16::from(RecordType::OPT).to_be_bytes());
+        bytes.extend(len_max.to_be_bytes());
+        bytes.extend([high_code, 0, self.flags & DNSSEC_OK, 0, 0, 0]);
+    }
+}
+
 // === impl Answer ===
+
+impl Answer {
+    pub(crate) fn fingerprint(&self) -> u64 {
+        u64::from(self.code.low()) ^ self.records.as_deref().map_or(0, Records::fingerprint)
+    }
+}
 
 impl From<ResponseCode> for Answer {
     fn from(code: ResponseCode) -> Self {

@@ -5,8 +5,10 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
     net::IpAddr,
     ops::Range,
+    sync::OnceLock,
 };
 
 use hickory_proto::rr::RecordType;
@@ -53,6 +55,7 @@ pub(crate) struct Records {
     target_addresses: usize,
     /// Whether the answers are CNAME records, of which a name has only one.
     are_aliases: bool,
+    fingerprint: OnceLock<u64>,
 }
 
 /// A name at the end of answers.
@@ -95,6 +98,18 @@ impl Records {
             self.add_address(*address);
         }
         !all.is_empty()
+    }
+
+    /// A hash of the complete records, which does not depend on their order.
+    pub(crate) fn fingerprint(&self) -> u64 {
+        *self.fingerprint.get_or_init(|| {
+            let hasher = BuildHasherDefault::<DefaultHasher>::new();
+            let hashes = (self.answers.iter()).map(|(range, _)| hasher.hash_one(&self.bytes[range.clone()]));
+            let addresses = self.targets.iter().flat_map(|target| &target.addresses);
+            hashes
+                .chain(addresses.map(|address| hasher.hash_one(address)))
+                .fold(0, u64::wrapping_add)
+        })
     }
 
     pub(crate) fn add_address(&mut self, address: IpAddr) {

@@ -17,16 +17,19 @@ use quorate_gateway::{
     ResponseCache,
 };
 use quorate_model::{Address, Consistency, NamespaceName, Permission, Revision, ServiceAction, ServiceKey};
-use quorate_registry::{CallerKey, CallerLimit, CallerRegistry, ReadableCatalog, Shares, domain_name::Selection};
+use quorate_registry::{
+    CallerKey, CallerLimit, CallerRegistry, DnsQuery, DnsResponse, ReadableCatalog, Shares, domain_name::Selection,
+};
 use rand::{Rng as _, SeedableRng as _, rngs::SmallRng};
 use tokio::{sync::OwnedMutexGuard, time::Instant};
 
 use super::{
     Parts, TimesToLive,
     directory::{Directory, NodeName},
+    forwarder::Forwarder,
     hosts::Hosts,
     labels::{Labels, ReadKind},
-    message::{Answer, Request},
+    message::{Answer, Request, Transport},
     name::{self, Domain, Subject},
     read_queues::{ReadQueues, has_backlog},
     reader::{self, Endpoint, LONG_BUDGET, Reader, ResolvedQuery, SHORT_BUDGET, Sources},
@@ -85,6 +88,7 @@ pub(crate) struct Resolver {
     /// With the time from which they are read again.
     labels: ResponseCache<Vec<ServiceKey>, Instant, Arc<Labels>>,
     templates: Templates,
+    forwarder: Arc<Forwarder>,
 }
 
 /// The conditions under which cached records are the answer.
@@ -122,6 +126,7 @@ impl Resolver {
             reads: ReadQueues::new(),
             labels: ResponseCache::new(LABELS_LEN_MAX),
             templates: Templates::new(),
+            forwarder: Arc::new(Forwarder::new(&parts)),
             gateway: parts.gateway,
             ttl: parts.ttl,
             datacenter: parts.datacenter,
@@ -132,28 +137,81 @@ impl Resolver {
         }
     }
 
+    pub(crate) fn has_settings(&self, ttl: TimesToLive, datacenter: &str) -> bool {
+        self.ttl == ttl && self.datacenter == datacenter
+    }
+
     /// A random number for the order of answers.
-    pub(crate) fn draw(&self) -> usize {
+    fn draw(&self) -> usize {
         self.random().next_u32() as usize
     }
 
-    /// Answers a question of the client at `source`.
-    pub(crate) async fn answer(self: &Arc<Self>, request: &Request<'_>, source: SocketAddr) -> Answer {
-        let (connection, reversed) = (ClientConnection::from(source), reverse_address(request.query.name()));
-        let operation = reversed.map_or(QUERY, |_| REVERSE_QUERY);
-        let answered = async {
-            let credentials = Credentials::of_connection(&connection);
-            let call = self.gateway.admit(operation, credentials, Some(TIMEOUT)).await?;
+    /// The response to a query of the client at `source`.
+    pub(crate) async fn respond(self: &Arc<Self>, request: &Request<'_>, source: SocketAddr) -> Vec<u8> {
+        let connection = ClientConnection::from(source);
+        let responded = async {
+            let call = self.admit(request, Credentials::of_connection(&connection)).await?;
             let handler = async {
-                match self.cached(call.registry(), &request.key(), None) {
-                    Some((domain, records)) => Ok(self.authoritative_answer(&call, request, domain, Some(records))),
-                    // Boxed, so that the usual query does not move the memory for it.
-                    None => Box::pin(self.answer_anew(&call, request, reversed)).await,
+                if self.forwarder.is_needed(call.registry()) {
+                    return Box::pin(self.newest_response(&call, request, source)).await;
                 }
+                Ok(request.respond(&self.answer(&call, request).await?, self.draw()))
             };
             call.run(handler).await
         };
-        answered.await.unwrap_or_else(|error| code(&error).into())
+        (responded.await).unwrap_or_else(|error: Error| request.respond(&code(&error).into(), 0))
+    }
+
+    /// The response of this member or of another member, whichever is newer.
+    async fn newest_response(
+        self: &Arc<Self>,
+        call: &Call,
+        request: &Request<'_>,
+        source: SocketAddr,
+    ) -> Result<Vec<u8>, Error> {
+        let (arrived_at, first_revision) = (Instant::now(), call.registry().revision());
+        let mut own = self.answer(call, request).await?;
+        let len = request.response_len(&own);
+        let exchange = self.forwarder.ask(call, request, source, len, arrived_at).await;
+        // A barrier may have passed this member meanwhile.
+        let revision = call.registry().revision();
+        if revision != first_revision {
+            own = self.answer(call, request).await?;
+        }
+        let newer = exchange.and_then(|exchange| exchange.newer_than(revision, own.fingerprint()));
+        let adopted = newer.and_then(|newer| request.adopt(&newer.message));
+        Ok(adopted.unwrap_or_else(|| request.respond(&own, self.draw())))
+    }
+
+    /// The response to a query that another member has forwarded; none if this member cannot answer now.
+    pub(crate) async fn respond_to_peer(self: &Arc<Self>, query: &DnsQuery) -> Option<DnsResponse> {
+        let transport = if query.is_tcp { Transport::Tcp } else { Transport::Udp };
+        let request = Request::parse(&query.message, transport).ok()?;
+        let connection = ClientConnection::from(query.client);
+        let credentials = Credentials::forwarded(&connection, query.sender);
+        let call = self.admit(&request, credentials).await.ok()?;
+        let revision = call.registry().revision();
+        let answer = call.run(self.answer(&call, &request)).await;
+        let answer = answer.unwrap_or_else(|error| code(&error).into());
+        (answer.code != ResponseCode::ServFail).then(|| DnsResponse {
+            message: request.respond(&answer, self.draw()).into(),
+            revision,
+            fingerprint: answer.fingerprint(),
+        })
+    }
+
+    async fn admit(&self, request: &Request<'_>, credentials: Credentials<'_>) -> Result<Call, Error> {
+        let operation = reverse_address(request.query.name()).map_or(QUERY, |_| REVERSE_QUERY);
+        self.gateway.admit(operation, credentials, Some(TIMEOUT)).await
+    }
+
+    /// Answers from the state of this member.
+    async fn answer(self: &Arc<Self>, call: &Call, request: &Request<'_>) -> Result<Answer, Error> {
+        match self.cached(call.registry(), &request.key(), None) {
+            Some((domain, records)) => Ok(self.authoritative_answer(call, request, domain, Some(records))),
+            // Boxed, so that the usual query does not move the memory for it.
+            None => Box::pin(self.answer_anew(call, request)).await,
+        }
     }
 
     /// The cached records, if the caller may read them, and they are current or were so at the revision `since`.
@@ -177,20 +235,14 @@ impl Resolver {
         })
     }
 
-    /// `reversed` is the address in the name of a reverse query.
-    async fn answer_anew(
-        self: &Arc<Self>,
-        call: &Call,
-        request: &Request<'_>,
-        reversed: Option<IpAddr>,
-    ) -> Result<Answer, Error> {
+    async fn answer_anew(self: &Arc<Self>, call: &Call, request: &Request<'_>) -> Result<Answer, Error> {
         let (query, kind) = (&request.query, request.query.query_type());
         let is_supported = [DNSClass::IN, DNSClass::ANY].contains(&query.query_class());
         if !is_supported || [RecordType::AXFR, RecordType::IXFR].contains(&kind) {
             let message = "the class or the type is not supported";
             return Err(Error::new(Reason::Unimplemented, message));
         }
-        if let Some(address) = reversed {
+        if let Some(address) = reverse_address(query.name()) {
             return self.reverse_answer(call, kind, address).await;
         }
         let labels: Vec<_> = query.name().iter().map(String::from_utf8_lossy).collect();

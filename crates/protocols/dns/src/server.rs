@@ -99,7 +99,7 @@ impl Dns {
     async fn respond(&self, message: &[u8], transport: Transport, source: SocketAddr) -> Option<Vec<u8>> {
         let responding = async {
             match Request::parse(message, transport) {
-                Ok(request) => Some(request.respond(&self.0.answer(&request, source).await, self.0.draw())),
+                Ok(request) => Some(self.0.respond(&request, source).await),
                 Err(Rejected::Response(response)) => Some(response),
                 Err(Rejected::Silence) => None,
             }

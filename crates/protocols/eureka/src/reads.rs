@@ -23,7 +23,7 @@ use crate::{
 /// One of this many deltas repairs the cache of its client. A hash only counts, so it misses a replaced instance.
 const REPAIR_INTERVAL: u32 = 20;
 
-/// How long a request waits for a member that has just started. Its client then tries the next one.
+/// How long a request waits for a member that is behind. Its client then tries the next one.
 const CATCH_UP_TIME: Duration = Duration::from_secs(2);
 
 /// `GET apps`
@@ -116,11 +116,12 @@ async fn list(request: &Request<'_>, subject: Subject) -> Result<Response, Refus
 
 /// Returns the revision of this member, and the services that the caller may read.
 ///
-/// Fails if the member has not caught up since its start: a client replaces its cache with the response.
+/// Fails if the member has not caught up since its start, or is behind a working quorum: a client replaces its cache
+/// with the response.
 async fn begin(request: &Request<'_>) -> Result<(Revision, ReadableServices), Refusal> {
     let registry = request.call.registry();
     let mut read = registry.read_catalog(Consistency::Stale, CATCH_UP_TIME).await?;
-    if read.header.staleness.is_none() {
+    if read.header.staleness.is_none() || !registry.is_ready() && registry.peer_with_quorum().is_some() {
         read = registry.read_catalog(Consistency::Linearizable, CATCH_UP_TIME).await?;
     }
     // Callers that may read the whole namespace share their responses, whichever other rules they have.

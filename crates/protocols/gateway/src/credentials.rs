@@ -9,7 +9,7 @@ use http::{
     uri::Authority,
 };
 use ipnet::IpNet;
-use quorate_registry::CallerLabel;
+use quorate_registry::{CallerLabel, Sender};
 
 use crate::{ClientConnection, Protocol, browser::OWN_PAGE};
 
@@ -36,6 +36,10 @@ pub struct Credentials<'a> {
     pub(crate) headers: Option<&'a HeaderMap>,
     /// The host in the request line, which HTTP/2 sends instead of a header.
     authority: Option<&'a Authority>,
+    /// Whether another member has forwarded the request. That member counts the lookups.
+    is_forwarded: bool,
+    /// The caller that the other member has authenticated.
+    pub(crate) sender: Option<Sender>,
 }
 
 /// The client of a request. Behind a trusted proxy, these are the properties of its connection to the proxy.
@@ -57,6 +61,8 @@ impl<'a> Credentials<'a> {
             connection: head.extensions.get(),
             headers: Some(&head.headers),
             authority: head.uri.authority(),
+            is_forwarded: false,
+            sender: None,
         }
     }
 
@@ -67,13 +73,24 @@ impl<'a> Credentials<'a> {
             connection: Some(connection),
             headers: None,
             authority: None,
+            is_forwarded: false,
+            sender: None,
+        }
+    }
+
+    /// The credentials of a client whose request has arrived at the peer port.
+    pub fn forwarded(connection: &'a ClientConnection, sender: Option<Sender>) -> Self {
+        Self {
+            is_forwarded: true,
+            sender,
+            ..Self::of_connection(connection)
         }
     }
 
     /// How the lookups of the request are counted. An invalid client id is ignored: it is only a label.
     pub(crate) fn label(&self, protocol: Protocol) -> Option<CallerLabel> {
         let header = |name| self.headers.and_then(|headers| headers.get(name));
-        (header(OPERATOR).is_none() && header(OWN_PAGE).is_none()).then(|| CallerLabel {
+        (!self.is_forwarded && header(OPERATOR).is_none() && header(OWN_PAGE).is_none()).then(|| CallerLabel {
             api: protocol.name(),
             client: header(CLIENT_ID).and_then(|id| str::from_utf8(id.as_bytes()).ok()?.parse().ok()),
             has_own_token: self.token.is_some(),

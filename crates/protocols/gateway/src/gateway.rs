@@ -236,9 +236,10 @@ impl Gateway {
         };
         let default = self.default_token.borrow();
         let registry = &self.shared.registry;
-        registry.on_behalf_of(match (credentials.token, default.as_deref()) {
-            (None, Some(default)) => registry.authenticate_by_default(default, source),
-            (token, _) => registry.authenticate(token, source),
+        registry.on_behalf_of(match (credentials.sender, credentials.token, default.as_deref()) {
+            (Some(sender), _, _) => registry.authenticate_for_peer(sender, source),
+            (None, None, Some(default)) => registry.authenticate_by_default(default, source),
+            (None, token, _) => registry.authenticate(token, source),
         })
     }
 

@@ -3,8 +3,8 @@
 use std::{path::Path, sync::Arc, time::Duration};
 
 use quorate_consensus::{
-    Addresses, Connector, Consensus, Process, RaftLog, TargetRole, peer_routes, with_probe_service,
-    with_timeline_service,
+    Addresses, Connector, Consensus, DnsQueries, Process, RaftLog, TargetRole, peer_routes, with_dns_service,
+    with_probe_service, with_timeline_service,
 };
 use quorate_files::read_text;
 use quorate_model::{Clock, Epoch, Identity, MemberId, RunId};
@@ -97,11 +97,11 @@ pub(super) async fn boot(
     xds_outage::start(&disk.handle, consensus.hub(), &registry, &clock, &tasks.clients);
     let rosters = xds_rosters::RosterKeeper::start(&disk.handle, &consensus, run_id, &config, &tasks.clients);
     peer_server.stop().await;
-    serve_peers(peer_listener, tls, &consensus, &registry, &tasks.peers);
+    let dns_queries = serve_peers(peer_listener, tls, &consensus, &registry, &tasks.peers);
     enter_cluster(&config, &consensus, (&disk, had_data), &mut *random, &connector, tasks).await?;
     let protocols = Protocols::new(&config, &registry, &client_ports);
     let serving_status = protocols.serve_native(instances, &mut *random);
-    protocols.serve_dns(dns_sockets, &mut *random)?;
+    protocols.serve_dns(dns_sockets, dns_queries, &mut *random)?;
     protocols.serve_consul(consul_listener, &mut *random)?;
     protocols.serve_eureka(eureka_listener, &mut *random)?;
     let (client, peer) = (config.listeners().client().listen(), config.listeners().peer().listen());
@@ -207,7 +207,7 @@ fn serve_peers(
     consensus: &Consensus,
     registry: &Registry,
     tasks: &Tasks,
-) {
+) -> DnsQueries {
     let routes = peer_routes(
         consensus.clone(),
         registry.join_handler(),
@@ -216,12 +216,14 @@ fn serve_peers(
         registry.propagation_handler(),
         registry.caller_handler(),
     );
+    let (routes, dns_queries) = with_dns_service(routes, consensus);
     let mut routes = with_probe_service(routes, consensus, registry.probe_handler());
     if let Some(handler) = registry.timeline_handler() {
         routes = with_timeline_service(routes, consensus, handler);
     }
     let incoming = listener::peer_connections(listener, tls.peer(), servers::PEER_CONNECTIONS_MAX, tasks.stopping());
     servers::serve_peers(routes, incoming, tasks);
+    dns_queries
 }
 
 /// A callback for fatal storage errors, and the channel on which the node receives them.

@@ -13,7 +13,8 @@ use quorate_gateway::Gateway;
 use quorate_model::Address;
 use quorate_net::Resolver;
 use quorate_registry::{
-    CallerRegistry, InstanceClient, LimitReports, ReadableCatalog, Registry, TaskPolicy, domain_name::Selection,
+    CallerRegistry, DnsQueries, InstanceClient, LimitReports, ReadableCatalog, Registry, TaskPolicy,
+    domain_name::Selection,
 };
 use quorate_xds::{HostResolver, ResolvedHosts};
 use rand::{Rng, SeedableRng as _, rngs::StdRng};
@@ -189,23 +190,27 @@ impl<'a> Protocols<'a> {
         Ok(())
     }
 
-    /// Answers DNS queries, if this is configured.
+    /// Answers the DNS queries of other members, and those of clients if that is configured.
     pub(super) fn serve_dns(
         &self,
         sockets: Option<DnsSockets>,
+        forwarded: DnsQueries,
         random: &mut (dyn Rng + Send),
     ) -> Result<(), NodeError> {
+        let (tasks, gateway, hosts) = (&self.tasks.clients, self.gateway.clone(), self.hosts.clone());
+        let serving = quorate_dns::serve_peers(forwarded, gateway, tasks.clone(), hosts, StdRng::from_rng(random));
+        tasks.spawn("dns-peers", TaskPolicy::Expendable, serving);
         let (Some(settings), Some(sockets)) = (self.config.dns(), sockets) else {
             return Ok(());
         };
         let parts = quorate_dns::Parts {
             gateway: self.gateway_with_token("dns_token_file", settings.token_file())?,
+            tasks: tasks.clone(),
             ttl: settings.ttl(),
             datacenter: self.config.datacenter().to_owned(),
             random: StdRng::from_rng(random),
         };
         let dns = Dns::new(parts, self.hosts.clone());
-        let tasks = &self.tasks.clients;
         let (udp, connections) = sockets.split(tasks.stopping(), Arc::clone(self.registry.limit_reports()));
         // The node serves other clients without them.
         tasks.spawn(

@@ -105,6 +105,11 @@ impl Consensus {
         self.health.isolated.get()
     }
 
+    /// Returns another member that works with a quorum, and that this member reaches. None while this member leads.
+    pub fn peer_with_quorum(&self) -> Option<MemberId> {
+        self.topology().peer_with_quorum(self.identity.member_id)
+    }
+
     /// Whether the disk of this member is slow, while the disks of a majority are fast.
     pub fn is_outpaced(&self) -> bool {
         self.topology().fitness(self.identity.member_id).is_outpaced()

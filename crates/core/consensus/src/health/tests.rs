@@ -219,6 +219,16 @@ fn member_is_isolated_only_if_an_election_would_not_help_it() {
 }
 
 #[test]
+fn peer_with_quorum_is_reachable_and_needs_the_report_of_the_leader() {
+    let peer = |member, faulty: &[_]| cluster(3, Down, faulty).peer_with_quorum(id(member));
+    assert_eq!((peer(1, &[]), peer(2, &[])), (None, Some(id(1))));
+    assert_eq!((peer(2, &[(2, 1)]), peer(2, &[(2, 1), (2, 3)])), (Some(id(3)), None));
+    let mut topology = cluster(3, Down, &[]);
+    report(&mut topology, 1).leader = None;
+    assert_eq!(topology.peer_with_quorum(id(2)), None);
+}
+
+#[test]
 fn fault_that_follows_the_leader_causes_three_hand_overs_in_ten_minutes() {
     let topology = cluster(3, Lossy, &[(1, 2), (1, 3)]);
     let (own, better) = (topology.fitness(id(1)), choose_successor(&topology, id(1), |_| true));

@@ -126,6 +126,18 @@ impl Topology {
         self.reports.values().filter_map(|report| report.leader).max()
     }
 
+    /// The active leader, or else a voter that follows the leader, whichever `member` reaches. None if `member` leads.
+    pub(crate) fn peer_with_quorum(&self, member: MemberId) -> Option<MemberId> {
+        let newest = self.leader()?;
+        let is_active = |id: &MemberId| self.reports.get(id).is_some_and(|report| report.leader == Some(newest));
+        // A leader without a quorum still sends some heartbeats, so only its own report shows a quorum.
+        let leader = (MemberId::try_from(newest.node_id).ok()).filter(|id| *id != member && is_active(id))?;
+        let voters = self.voters.voters().into_iter();
+        voters
+            .filter(|id| *id != member && is_active(id) && self.outgoing(member, *id) != LinkState::Down)
+            .max_by_key(|id| (self.outgoing(member, *id).works(), *id == leader))
+    }
+
     /// Whether `leader` has committed nothing for longer than the disks explain.
     pub(crate) fn is_stalled(&self, leader: MemberId) -> bool {
         let wait = self.reports.get(&leader).map(|report| report.commit_wait);

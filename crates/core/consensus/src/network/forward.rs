@@ -66,6 +66,8 @@ pub(super) enum ChannelPurpose {
     LongTests,
     /// Pages of the timeline, which are large and not urgent.
     Timeline,
+    /// DNS queries, whose number clients determine.
+    Dns,
 }
 
 /// Whether a node is a member of the cluster, as far as this member knows.

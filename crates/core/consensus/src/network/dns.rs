@@ -1,0 +1,160 @@
+//! The DNS queries that members forward while they are behind. The DNS messages are opaque to this crate.
+
+use std::net::SocketAddr;
+
+use async_recursion::async_recursion as boxed;
+use bytes::Bytes;
+use quorate_model::{MemberId, Revision, TokenId};
+use quorate_proto::peer as pb;
+use quorate_state::Sender;
+use tokio::sync::{mpsc, oneshot};
+use tonic::{
+    Request, Response, Status,
+    service::{Routes, interceptor::InterceptedService},
+};
+
+use super::{channel, forward::ChannelPurpose, identity::CheckIdentity, wire::Malformed};
+use crate::handle::Consensus;
+
+/// The queries that wait for the DNS front end: those of several members at their limit.
+const QUEUE_LEN: usize = 1_024;
+
+/// A request has one name, a datacenter and a few numbers.
+const REQUEST_LEN_MAX: usize = 2_048;
+
+/// A forwarded query.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DnsQuery {
+    /// The DNS message.
+    pub message: Bytes,
+    /// Whether the client uses TCP.
+    pub is_tcp: bool,
+    /// The address of the client.
+    pub client: SocketAddr,
+    /// The caller that the forwarding member has authenticated.
+    pub sender: Option<Sender>,
+    /// The TTL of records at the forwarding member, in seconds.
+    pub ttl: u32,
+    /// The same for negative responses.
+    pub negative_ttl: u32,
+    /// The datacenter of the forwarding member.
+    pub datacenter: String,
+}
+
+/// The response to a forwarded query.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DnsResponse {
+    /// The DNS message.
+    pub message: Bytes,
+    /// The message contains all changes up to this revision.
+    pub revision: Revision,
+    /// Equal for responses with the same answers.
+    pub fingerprint: u64,
+}
+
+/// The queries of other members, each with the channel for its response.
+pub type DnsQueries = mpsc::Receiver<(DnsQuery, oneshot::Sender<DnsResponse>)>;
+
+impl Consensus {
+    /// Asks `member` to answer a query. The caller limits the time.
+    #[boxed]
+    pub async fn forward_dns_query(&self, member: MemberId, query: DnsQuery) -> Result<DnsResponse, String> {
+        let target = self.member(member).ok_or("it is no longer a member")?;
+        let connection = (self.peer_channels()).identified(member.get(), ChannelPurpose::Dns, &target.info);
+        let mut client = pb::dns_client::DnsClient::new(connection);
+        let response = client.answer(query_to_wire(query)).await;
+        let response = response.map_err(|status| channel::describe(&status))?.into_inner();
+        Ok(DnsResponse {
+            // A copy, so that a cached response does not keep the buffer of the connection.
+            message: Bytes::copy_from_slice(&response.message),
+            revision: Revision::new(response.revision),
+            fingerprint: response.fingerprint,
+        })
+    }
+}
+
+/// Adds the gRPC service `Dns` to the services for peers.
+pub fn with_dns_service(routes: Routes, consensus: &Consensus) -> (Routes, DnsQueries) {
+    let check = CheckIdentity::new(consensus.identity(), consensus.sender_addresses().clone());
+    let (sender, queries) = mpsc::channel(QUEUE_LEN);
+    let dns = pb::dns_server::DnsServer::new(DnsService(sender)).max_decoding_message_size(REQUEST_LEN_MAX);
+    (routes.add_service(InterceptedService::new(dns, check)), queries)
+}
+
+struct DnsService(mpsc::Sender<(DnsQuery, oneshot::Sender<DnsResponse>)>);
+
+#[tonic::async_trait]
+impl pb::dns_server::Dns for DnsService {
+    async fn answer(&self, request: Request<pb::AnswerDnsRequest>) -> Result<Response<pb::AnswerDnsResponse>, Status> {
+        let busy = || Status::unavailable("the member is busy or stopping");
+        let (sender, response) = oneshot::channel();
+        let query = query_from_wire(request.into_inner())?;
+        self.0.try_send((query, sender)).map_err(|_| busy())?;
+        let response = response.await.map_err(|_| busy())?;
+        Ok(Response::new(pb::AnswerDnsResponse {
+            message: response.message,
+            revision: response.revision.get(),
+            fingerprint: response.fingerprint,
+        }))
+    }
+}
+
+fn query_to_wire(query: DnsQuery) -> pb::AnswerDnsRequest {
+    pb::AnswerDnsRequest {
+        message: query.message,
+        is_tcp: query.is_tcp,
+        client: query.client.to_string(),
+        token_id: match query.sender {
+            Some(Sender::Token(id)) => Some(id.get()),
+            Some(Sender::Administrator) | None => None,
+        },
+        is_administrator: query.sender == Some(Sender::Administrator),
+        ttl: query.ttl,
+        negative_ttl: query.negative_ttl,
+        datacenter: query.datacenter,
+    }
+}
+
+fn query_from_wire(request: pb::AnswerDnsRequest) -> Result<DnsQuery, Malformed> {
+    let token = request.token_id.map(TokenId::try_from).transpose();
+    let token = token.map_err(|_| Malformed::new("the id of the token is invalid"))?;
+    let administrator = request.is_administrator.then_some(Sender::Administrator);
+    Ok(DnsQuery {
+        message: request.message,
+        is_tcp: request.is_tcp,
+        client: (request.client.parse()).map_err(|_| Malformed::new("the address of the client is invalid"))?,
+        sender: token.map(Sender::Token).or(administrator),
+        ttl: request.ttl,
+        negative_ttl: request.negative_ttl,
+        datacenter: request.datacenter,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use prost::Message as _;
+    use quorate_fuzz::Fuzz;
+
+    use super::*;
+
+    #[test]
+    fn query_from_wire_rejects_damaged_messages() {
+        let requests = any::<(Vec<u8>, bool, Option<u32>, u32, u32)>();
+        let requests = requests.prop_map(|(message, flag, token_id, ttl, negative_ttl)| {
+            pb::AnswerDnsRequest {
+                message: message.into(),
+                is_tcp: flag,
+                client: "[::1]:53".to_owned(),
+                token_id: token_id.map(|id| u64::from(id) + 1),
+                is_administrator: flag && token_id.is_none(),
+                ttl,
+                negative_ttl,
+                datacenter: "dc1".to_owned(),
+            }
+            .encode_to_vec()
+        });
+        let decode = |bytes: &[u8]| query_from_wire(pb::AnswerDnsRequest::decode(bytes).ok()?).ok();
+        Fuzz::new("dns_query_from_wire", requests).round_trips(decode, |query| query_to_wire(query).encode_to_vec());
+    }
+}
