@@ -80,6 +80,22 @@ async fn learner_that_is_behind_omits_a_drained_instance_and_keeps_its_own_setti
     let (_, readable) = dns.ask("2.0.0.10.in-addr.arpa.", RecordType::PTR).await;
     assert_eq!(readable, ["web.service.quorate."]);
 
+    let item = |port| {
+        let endpoint = json!({"address": "10.0.0.2", "port": port});
+        json!({"register": {"service": "web", "id": format!("i{port}"), "endpoints": [endpoint]}})
+    };
+    let batch: Vec<_> = (1_000..1_200).map(item).collect();
+    let leader = HttpApi::of(cluster.member(1)).with("authorization", &format!("Bearer {}", admin.trim()));
+    leader
+        .send("POST", "/v1/batch", json!({"items": batch}).to_string())
+        .await
+        .ok();
+    eventually(READY_WITHIN, "the long response is current", async || {
+        let count = dns.send_over_tcp(&query(WEB, RecordType::SRV)).await.answers.len();
+        ensure(count == 201, format!("{count} records"))
+    })
+    .await;
+
     cluster.member(1).kill();
     for _ in 0..5 {
         sleep(Duration::from_secs(1)).await;

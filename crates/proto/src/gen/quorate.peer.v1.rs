@@ -5405,11 +5405,17 @@ pub struct AnswerDnsRequest {
     /// The datacenter in the names of Consul.
     #[prost(string, tag = "8")]
     pub datacenter: ::prost::alloc::string::String,
+    /// The fingerprints of the responses that the sender has already.
+    #[prost(fixed64, repeated, tag = "9")]
+    pub known_fingerprints: ::prost::alloc::vec::Vec<u64>,
+    /// Whether the response may be longer than one packet.
+    #[prost(bool, tag = "10")]
+    pub accepts_long: bool,
 }
 /// See `Dns.Answer`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AnswerDnsResponse {
-    /// The response in the format of RFC 1035.
+    /// The response in the format of RFC 1035. Empty if the response is known or too long.
     #[prost(bytes = "bytes", tag = "1")]
     pub message: ::prost::bytes::Bytes,
     /// The response contains all changes up to this revision.
@@ -5500,7 +5506,7 @@ pub mod dns_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Answers a query from the state of this member, with the settings of the sender.
+        /// Answers a query from the state of this member, with the settings of the sender. Fails unless this member is ready.
         pub async fn answer(
             &mut self,
             request: impl tonic::IntoRequest<super::AnswerDnsRequest>,
@@ -5540,7 +5546,7 @@ pub mod dns_server {
     /// Generated trait containing gRPC methods that should be implemented for use with DnsServer.
     #[async_trait]
     pub trait Dns: std::marker::Send + std::marker::Sync + 'static {
-        /// Answers a query from the state of this member, with the settings of the sender.
+        /// Answers a query from the state of this member, with the settings of the sender. Fails unless this member is ready.
         async fn answer(
             &self,
             request: tonic::Request<super::AnswerDnsRequest>,

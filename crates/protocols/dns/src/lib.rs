@@ -14,6 +14,7 @@ mod read_queues;
 mod reader;
 mod records;
 mod resolver;
+mod rotation;
 mod server;
 mod templates;
 

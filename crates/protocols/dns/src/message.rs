@@ -8,7 +8,7 @@ use hickory_proto::{
     serialize::binary::{BinDecodable as _, BinDecoder},
 };
 
-use super::{QUERY_LEN_MAX, records::Records};
+use super::{QUERY_LEN_MAX, records::Records, rotation::rotate_answers};
 
 /// The longest response over UDP to a client that states no length (RFC 1035).
 const UDP_LEN_MIN: u16 = 512;
@@ -35,7 +35,7 @@ const CHECKING_DISABLED: u8 = 0x10;
 const DNSSEC_OK: u8 = 0x80;
 
 /// The protocol that carries a message.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Transport {
     Udp,
     Tcp,
@@ -138,20 +138,17 @@ impl<'a> Request<'a> {
         bytes
     }
 
-    /// Makes the response to [`Self::canonical`] a response to this query. None if it is too short.
-    pub(crate) fn adopt(&self, response: &[u8]) -> Option<Vec<u8>> {
+    /// Makes the response to [`Self::canonical`] a response to this query. None if it is malformed.
+    pub(crate) fn adopt(&self, response: &[u8], draw: usize) -> Option<Vec<u8>> {
         let head = self.envelope.head;
         let records = response.get(head.len()..)?;
-        Some([&head[..2], &response[2..HEADER_LEN], &head[HEADER_LEN..], records].concat())
+        let mut adopted = [&head[..2], &response[2..HEADER_LEN], &head[HEADER_LEN..], records].concat();
+        rotate_answers(&mut adopted, head.len(), draw)?;
+        Some(adopted)
     }
 
     pub(crate) fn transport(&self) -> Transport {
         self.envelope.transport
-    }
-
-    /// The approximate length of the response with an answer.
-    pub(crate) fn response_len(&self, answer: &Answer) -> usize {
-        self.envelope.whole_len(answer).min(self.envelope.len_max().into())
     }
 
     /// The response with as many records as fit. The random number `draw` selects the first one.
@@ -212,14 +209,11 @@ impl<'a> Envelope<'a> {
         }
     }
 
-    fn whole_len(&self, answer: &Answer) -> usize {
-        self.head.len() + answer.records.as_deref().map_or(0, Records::encoded_len) + answer.authority.len()
-    }
-
     fn respond(&self, answer: &Answer, draw: usize) -> Vec<u8> {
         let len_max = usize::from(self.len_max()) - self.edns.map_or(0, |_| OPT_LEN);
         let records = answer.records.as_deref();
-        let mut bytes = Vec::with_capacity(self.whole_len(answer).min(len_max) + OPT_LEN);
+        let expected = self.head.len() + records.map_or(0, Records::encoded_len) + answer.authority.len();
+        let mut bytes = Vec::with_capacity(expected.min(len_max) + OPT_LEN);
         bytes.extend_from_slice(self.head);
         let written = records.map(|records| records.write(&mut bytes, len_max, draw));
         let written = written.unwrap_or_default();

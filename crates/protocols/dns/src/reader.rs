@@ -223,7 +223,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The hosts that a name in our domains leads to, or else the host itself.
-    fn targets<'b>(&'b self, host: &'b Address) -> &'b [Address] {
+    pub(crate) fn targets<'b>(&'b self, host: &'b Address) -> &'b [Address] {
         let targets = host.host().and_then(|name| self.aliases.get(name));
         targets.map_or(std::slice::from_ref(host), Vec::as_slice)
     }

@@ -5,7 +5,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
+    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash},
     net::IpAddr,
     ops::Range,
     sync::OnceLock,
@@ -24,11 +24,11 @@ use super::{
 const QUESTION: [u8; 2] = [0xc0, 12];
 
 /// The bits that mark a pointer, and the last place in a message that one can refer to.
-const POINTER: u16 = 0xc000;
-const POINTER_TARGET_MAX: u16 = 0x3fff;
+pub(crate) const POINTER: u16 = 0xc000;
+pub(crate) const POINTER_TARGET_MAX: u16 = 0x3fff;
 
 /// The length of the type, the class, the TTL and the length of the data.
-const FIELDS_LEN: usize = 10;
+pub(crate) const FIELDS_LEN: usize = 10;
 
 /// The memory of the records for a question, so that they fit into the cache: more than 40,000 SRV records. Further ones
 /// are left out, at random.
@@ -103,13 +103,14 @@ impl Records {
     /// A hash of the complete records, which does not depend on their order.
     pub(crate) fn fingerprint(&self) -> u64 {
         *self.fingerprint.get_or_init(|| {
-            let hasher = BuildHasherDefault::<DefaultHasher>::new();
-            let hashes = (self.answers.iter()).map(|(range, _)| hasher.hash_one(&self.bytes[range.clone()]));
-            let addresses = self.targets.iter().flat_map(|target| &target.addresses);
-            hashes
-                .chain(addresses.map(|address| hasher.hash_one(address)))
-                .fold(0, u64::wrapping_add)
+            let answers = self.answers.iter().map(|(place, _)| &self.bytes[place.clone()]);
+            hash_all(answers) ^ hash_all(self.targets.iter().map(|target| &target.addresses))
         })
+    }
+
+    /// Derives the fingerprint from the registered hosts, for which members may look up different addresses.
+    pub(crate) fn set_fingerprint(&mut self, hosts: impl Iterator<Item = impl Hash>) {
+        self.fingerprint = hash_all(hosts).into();
     }
 
     pub(crate) fn add_address(&mut self, address: IpAddr) {
@@ -244,6 +245,11 @@ impl Records {
     }
 }
 
+fn hash_all(items: impl Iterator<Item = impl Hash>) -> u64 {
+    let hash = |item| BuildHasherDefault::<DefaultHasher>::new().hash_one(item);
+    items.map(hash).fold(0, u64::wrapping_add)
+}
+
 /// The data of the SOA record of a domain.
 pub(crate) fn start_of_authority(domain: Domain, revision: u64, negative_ttl: u32) -> Vec<u8> {
     // Serial numbers start again after the largest one (RFC 1982).
@@ -299,7 +305,7 @@ fn scaled(weight: u64, weight_max: u64) -> u16 {
 #[cfg(test)]
 mod tests {
     use hickory_proto::{
-        op::{Message, MessageType, OpCode, Query},
+        op::{Edns, Message, MessageType, OpCode, Query},
         rr::{Name, RData},
     };
     use rand::{SeedableRng as _, rngs::StdRng};
@@ -360,6 +366,41 @@ mod tests {
         assert_eq!(addresses(RecordType::AAAA, &all), ["2001:db8::1"]);
         assert_eq!(addresses(RecordType::ANY, &all), ["10.0.0.1", "2001:db8::1"]);
         assert_eq!(addresses(RecordType::A, &all[..1]), ["10.0.0.2"]);
+    }
+
+    #[test]
+    fn adopted_response_has_the_same_records_in_another_order() {
+        let mut query = Message::new(7, MessageType::Query, OpCode::Query);
+        query.add_query(Query::query(
+            Name::from_ascii("WeB.service.quorate.").unwrap(),
+            RecordType::SRV,
+        ));
+        let query = query.set_edns(Edns::new()).to_vec().unwrap();
+        let request = Request::parse(&query, Transport::Tcp).unwrap();
+        for count in [3, 600] {
+            let host = |number| format!("{}{}", ["10.0.0.", "::", "1::"][number % 3], number / 3 + 1);
+            let endpoints: Vec<_> = (0..count).map(|number| endpoint(&host(number), 80, 1)).collect();
+            let mut records = Records::new(5);
+            records.add_services(Domain::Quorate, &endpoints, own_address, &mut StdRng::seed_from_u64(1));
+            let answer = Answer {
+                records: Some(records.into()),
+                ..Answer::default()
+            };
+            let forwarded = Request::parse(&request.canonical(), Transport::Tcp)
+                .unwrap()
+                .respond(&answer, 0);
+            let own = Message::from_vec(&request.respond(&answer, 0)).unwrap();
+            for draw in 0..3 {
+                let adopted = Message::from_vec(&request.adopt(&forwarded, draw).unwrap()).unwrap();
+                assert_eq!(adopted.answers[0], own.answers[(draw + 1) % count]);
+                assert_eq!(
+                    (answers(&adopted), &adopted.additionals),
+                    (answers(&own), &own.additionals)
+                );
+                assert_eq!((&adopted.metadata, &adopted.edns), (&own.metadata, &own.edns));
+            }
+            assert_eq!(request.adopt(&forwarded[..forwarded.len() - 1], 0), None);
+        }
     }
 
     #[test]

@@ -26,7 +26,7 @@ use tokio::{sync::OwnedMutexGuard, time::Instant};
 use super::{
     Parts, TimesToLive,
     directory::{Directory, NodeName},
-    forwarder::Forwarder,
+    forwarder::{Forwarder, SHORT_LEN_MAX},
     hosts::Hosts,
     labels::{Labels, ReadKind},
     message::{Answer, Request, Transport},
@@ -146,14 +146,22 @@ impl Resolver {
         self.random().next_u32() as usize
     }
 
-    /// The response to a query of the client at `source`.
-    pub(crate) async fn respond(self: &Arc<Self>, request: &Request<'_>, source: SocketAddr) -> Vec<u8> {
+    /// The response to a query of the client at `source`. `arrived_at` is absent if the query has just arrived.
+    pub(crate) async fn respond(
+        self: &Arc<Self>,
+        request: &Request<'_>,
+        source: SocketAddr,
+        arrived_at: Option<Instant>,
+    ) -> Vec<u8> {
         let connection = ClientConnection::from(source);
+        let operation = reverse_address(request.query.name()).map_or(QUERY, |_| REVERSE_QUERY);
         let responded = async {
-            let call = self.admit(request, Credentials::of_connection(&connection)).await?;
+            let credentials = Credentials::of_connection(&connection);
+            let call = self.gateway.admit(operation, credentials, Some(TIMEOUT)).await?;
             let handler = async {
                 if self.forwarder.is_needed(call.registry()) {
-                    return Box::pin(self.newest_response(&call, request, source)).await;
+                    let arrived_at = arrived_at.unwrap_or_else(Instant::now);
+                    return Box::pin(self.newest_response(&call, request, source, arrived_at)).await;
                 }
                 Ok(request.respond(&self.answer(&call, request).await?, self.draw()))
             };
@@ -168,18 +176,21 @@ impl Resolver {
         call: &Call,
         request: &Request<'_>,
         source: SocketAddr,
+        arrived_at: Instant,
     ) -> Result<Vec<u8>, Error> {
-        let (arrived_at, first_revision) = (Instant::now(), call.registry().revision());
+        let first_revision = call.registry().revision();
         let mut own = self.answer(call, request).await?;
-        let len = request.response_len(&own);
-        let exchange = self.forwarder.ask(call, request, source, len, arrived_at).await;
+        let other = self
+            .forwarder
+            .ask(call, request, source, own.fingerprint(), arrived_at)
+            .await;
         // A barrier may have passed this member meanwhile.
         let revision = call.registry().revision();
         if revision != first_revision {
             own = self.answer(call, request).await?;
         }
-        let newer = exchange.and_then(|exchange| exchange.newer_than(revision, own.fingerprint()));
-        let adopted = newer.and_then(|newer| request.adopt(&newer.message));
+        let newer = other.filter(|other| other.revision > revision && other.fingerprint != own.fingerprint());
+        let adopted = newer.and_then(|newer| request.adopt(&newer.message, self.draw()));
         Ok(adopted.unwrap_or_else(|| request.respond(&own, self.draw())))
     }
 
@@ -189,20 +200,20 @@ impl Resolver {
         let request = Request::parse(&query.message, transport).ok()?;
         let connection = ClientConnection::from(query.client);
         let credentials = Credentials::forwarded(&connection, query.sender);
-        let call = self.admit(&request, credentials).await.ok()?;
+        // Also for a reverse query: the registry then refuses an invalid token, and that refusal has a revision.
+        let admitted = self.gateway.admit(QUERY, credentials, Some(TIMEOUT)).await;
+        let call = admitted.ok().filter(|call| call.registry().is_ready())?;
         let revision = call.registry().revision();
         let answer = call.run(self.answer(&call, &request)).await;
         let answer = answer.unwrap_or_else(|error| code(&error).into());
+        let fingerprint = answer.fingerprint();
+        let message = (!query.known_fingerprints.contains(&fingerprint)).then(|| request.respond(&answer, self.draw()));
+        let message = message.filter(|message| query.accepts_long || message.len() <= SHORT_LEN_MAX);
         (answer.code != ResponseCode::ServFail).then(|| DnsResponse {
-            message: request.respond(&answer, self.draw()).into(),
+            message: message.unwrap_or_default().into(),
             revision,
-            fingerprint: answer.fingerprint(),
+            fingerprint,
         })
-    }
-
-    async fn admit(&self, request: &Request<'_>, credentials: Credentials<'_>) -> Result<Call, Error> {
-        let operation = reverse_address(request.query.name()).map_or(QUERY, |_| REVERSE_QUERY);
-        self.gateway.admit(operation, credentials, Some(TIMEOUT)).await
     }
 
     /// Answers from the state of this member.
@@ -502,6 +513,13 @@ impl Resolver {
             records.add_services(domain, endpoints, addresses_of, &mut random);
         } else if asks_for_hosts(kind) && !records.add_addresses(kind, endpoints, addresses_of, &mut random) {
             records.add_aliases(endpoints);
+        }
+        if !names.is_empty() {
+            records.set_fingerprint(
+                endpoints
+                    .iter()
+                    .map(|it| (&it.host, reader.targets(&it.host), it.port, it.weight)),
+            );
         }
         let (records, sources) = (Arc::new(records), reader.sources);
         let memory = records.memory() + sources.memory() + 2 * key.len();

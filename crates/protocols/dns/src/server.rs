@@ -10,8 +10,8 @@ use std::{
 use async_recursion::async_recursion as boxed;
 use futures::{FutureExt as _, Stream, StreamExt as _, future::ready, stream::BoxStream};
 use tokio::{
-    io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
-    time::timeout,
+    io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader},
+    time::{Instant, timeout},
 };
 
 use super::{
@@ -25,6 +25,9 @@ pub(crate) const CONCURRENT_QUERIES: usize = 2_048;
 
 /// The time without a query after which a connection is closed, and the time for sending a response.
 const IDLE_MAX: Duration = Duration::from_secs(10);
+
+/// The buffer of a connection: enough for a usual query.
+const READ_BUFFER_LEN: usize = 256;
 
 /// A query or a response over UDP.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,7 +46,7 @@ pub struct Datagram {
 pub fn answer_datagrams<'a>(dns: &'a Dns, queries: BoxStream<'a, Datagram>) -> BoxStream<'a, Datagram> {
     let responses = queries.map(move |query| async move {
         let _share = dns.0.datagrams.acquire(query.client.ip().into(), 1).ok()?;
-        let bytes = dns.respond(&query.bytes, Transport::Udp, query.client).await?;
+        let bytes = dns.respond(&query.bytes, Transport::Udp, query.client, None).await?;
         Some(Datagram { bytes, ..query })
     });
     responses.buffer_unordered(CONCURRENT_QUERIES).filter_map(ready).boxed()
@@ -55,11 +58,15 @@ pub async fn serve_tcp<C>(dns: Dns, connections: impl Stream<Item = (C, SocketAd
 where
     C: AsyncRead + AsyncWrite + Unpin,
 {
-    let served = connections.for_each_concurrent(None, async |(mut connection, source)| {
+    let served = connections.for_each_concurrent(None, async |(connection, source)| {
+        let (mut connection, mut busy_since) = (BufReader::with_capacity(READ_BUFFER_LEN, connection), None);
         while let Ok(Some(query)) = timeout(IDLE_MAX, read_query(&mut connection)).await {
-            let Some(response) = dns.respond_over_tcp(&query, source).await else {
+            let arrived_at = busy_since.unwrap_or_else(Instant::now);
+            let Some(response) = dns.respond_over_tcp(&query, source, arrived_at).await else {
                 return;
             };
+            // Pipelined queries share one wait for another member.
+            busy_since = connection.fill_buf().now_or_never().map(|_| arrived_at);
             let sent = timeout(IDLE_MAX, send_response(&mut connection, &response)).await;
             if !matches!(sent, Ok(Ok(()))) {
                 return;
@@ -91,15 +98,21 @@ async fn send_response(connection: &mut (impl AsyncWrite + Unpin), response: &[u
 
 impl Dns {
     #[boxed]
-    async fn respond_over_tcp(&self, message: &[u8], source: SocketAddr) -> Option<Vec<u8>> {
-        self.respond(message, Transport::Tcp, source).await
+    async fn respond_over_tcp(&self, message: &[u8], source: SocketAddr, arrived_at: Instant) -> Option<Vec<u8>> {
+        self.respond(message, Transport::Tcp, source, Some(arrived_at)).await
     }
 
     /// The response to a message; none if it is not answered.
-    async fn respond(&self, message: &[u8], transport: Transport, source: SocketAddr) -> Option<Vec<u8>> {
+    async fn respond(
+        &self,
+        message: &[u8],
+        transport: Transport,
+        source: SocketAddr,
+        arrived_at: Option<Instant>,
+    ) -> Option<Vec<u8>> {
         let responding = async {
             match Request::parse(message, transport) {
-                Ok(request) => Some(self.0.respond(&request, source).await),
+                Ok(request) => Some(self.0.respond(&request, source, arrived_at).await),
                 Err(Rejected::Response(response)) => Some(response),
                 Err(Rejected::Silence) => None,
             }

@@ -121,7 +121,7 @@ async fn list(request: &Request<'_>, subject: Subject) -> Result<Response, Refus
 async fn begin(request: &Request<'_>) -> Result<(Revision, ReadableServices), Refusal> {
     let registry = request.call.registry();
     let mut read = registry.read_catalog(Consistency::Stale, CATCH_UP_TIME).await?;
-    if read.header.staleness.is_none() || !registry.is_ready() && registry.peer_with_quorum().is_some() {
+    if read.header.staleness.is_none() || !registry.is_ready() && !registry.peers_with_quorum().is_empty() {
         read = registry.read_catalog(Consistency::Linearizable, CATCH_UP_TIME).await?;
     }
     // Callers that may read the whole namespace share their responses, whichever other rules they have.

@@ -105,9 +105,9 @@ impl Consensus {
         self.health.isolated.get()
     }
 
-    /// Returns another member that works with a quorum, and that this member reaches. None while this member leads.
-    pub fn peer_with_quorum(&self) -> Option<MemberId> {
-        self.topology().peer_with_quorum(self.identity.member_id)
+    /// Returns the reachable voters that work with a quorum, the best first. Empty while this member leads.
+    pub fn peers_with_quorum(&self) -> Vec<MemberId> {
+        self.topology().peers_with_quorum(self.identity.member_id)
     }
 
     /// Whether the disk of this member is slow, while the disks of a majority are fast.

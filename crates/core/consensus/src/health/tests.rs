@@ -219,13 +219,15 @@ fn member_is_isolated_only_if_an_election_would_not_help_it() {
 }
 
 #[test]
-fn peer_with_quorum_is_reachable_and_needs_the_report_of_the_leader() {
-    let peer = |member, faulty: &[_]| cluster(3, Down, faulty).peer_with_quorum(id(member));
-    assert_eq!((peer(1, &[]), peer(2, &[])), (None, Some(id(1))));
-    assert_eq!((peer(2, &[(2, 1)]), peer(2, &[(2, 1), (2, 3)])), (Some(id(3)), None));
+fn peers_with_quorum_are_reachable_and_need_the_report_of_the_leader() {
+    let peers = |member, state, faulty: &[_]| cluster(3, state, faulty).peers_with_quorum(id(member));
+    assert_eq!(peers(1, Down, &[]), []);
+    assert_eq!(peers(2, Down, &[]), [id(1), id(3)]);
+    assert_eq!(peers(2, ShortOnly, &[(2, 1)]), [id(3), id(1)]);
+    assert_eq!(peers(2, Down, &[(2, 1)]), [id(3)]);
     let mut topology = cluster(3, Down, &[]);
     report(&mut topology, 1).leader = None;
-    assert_eq!(topology.peer_with_quorum(id(2)), None);
+    assert_eq!(topology.peers_with_quorum(id(2)), []);
 }
 
 #[test]

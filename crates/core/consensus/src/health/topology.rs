@@ -126,16 +126,19 @@ impl Topology {
         self.reports.values().filter_map(|report| report.leader).max()
     }
 
-    /// The active leader, or else a voter that follows the leader, whichever `member` reaches. None if `member` leads.
-    pub(crate) fn peer_with_quorum(&self, member: MemberId) -> Option<MemberId> {
-        let newest = self.leader()?;
-        let is_active = |id: &MemberId| self.reports.get(id).is_some_and(|report| report.leader == Some(newest));
+    /// The active leader and its voters, as far as `member` reaches them, the best first. Empty if `member` leads.
+    pub(crate) fn peers_with_quorum(&self, member: MemberId) -> Vec<MemberId> {
+        let newest = self.leader();
+        let is_active = |id: &MemberId| self.reports.get(id).is_some_and(|report| report.leader == newest);
+        let leader = newest.and_then(|newest| MemberId::try_from(newest.node_id).ok());
         // A leader without a quorum still sends some heartbeats, so only its own report shows a quorum.
-        let leader = (MemberId::try_from(newest.node_id).ok()).filter(|id| *id != member && is_active(id))?;
-        let voters = self.voters.voters().into_iter();
-        voters
-            .filter(|id| *id != member && is_active(id) && self.outgoing(member, *id) != LinkState::Down)
-            .max_by_key(|id| (self.outgoing(member, *id).works(), *id == leader))
+        let Some(leader) = leader.filter(|id| *id != member && is_active(id)) else {
+            return Vec::new();
+        };
+        let mut peers: Vec<_> = self.voters.voters().into_iter().filter(is_active).collect();
+        peers.retain(|id| *id != member && self.outgoing(member, *id) != LinkState::Down);
+        peers.sort_by_key(|id| (!self.outgoing(member, *id).works(), *id != leader));
+        peers
     }
 
     /// Whether `leader` has committed nothing for longer than the disks explain.

@@ -39,12 +39,16 @@ pub struct DnsQuery {
     pub negative_ttl: u32,
     /// The datacenter of the forwarding member.
     pub datacenter: String,
+    /// The responses that the forwarding member has already.
+    pub known_fingerprints: Vec<u64>,
+    /// Whether the response may be longer than one packet.
+    pub accepts_long: bool,
 }
 
 /// The response to a forwarded query.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DnsResponse {
-    /// The DNS message.
+    /// The DNS message; empty if it is known or too long.
     pub message: Bytes,
     /// The message contains all changes up to this revision.
     pub revision: Revision,
@@ -60,7 +64,12 @@ impl Consensus {
     #[boxed]
     pub async fn forward_dns_query(&self, member: MemberId, query: DnsQuery) -> Result<DnsResponse, String> {
         let target = self.member(member).ok_or("it is no longer a member")?;
-        let connection = (self.peer_channels()).identified(member.get(), ChannelPurpose::Dns, &target.info);
+        let purpose = if query.accepts_long {
+            ChannelPurpose::LongDns
+        } else {
+            ChannelPurpose::Dns
+        };
+        let connection = (self.peer_channels()).identified(member.get(), purpose, &target.info);
         let mut client = pb::dns_client::DnsClient::new(connection);
         let response = client.answer(query_to_wire(query)).await;
         let response = response.map_err(|status| channel::describe(&status))?.into_inner();
@@ -112,6 +121,8 @@ fn query_to_wire(query: DnsQuery) -> pb::AnswerDnsRequest {
         ttl: query.ttl,
         negative_ttl: query.negative_ttl,
         datacenter: query.datacenter,
+        known_fingerprints: query.known_fingerprints,
+        accepts_long: query.accepts_long,
     }
 }
 
@@ -127,6 +138,8 @@ fn query_from_wire(request: pb::AnswerDnsRequest) -> Result<DnsQuery, Malformed>
         ttl: request.ttl,
         negative_ttl: request.negative_ttl,
         datacenter: request.datacenter,
+        known_fingerprints: request.known_fingerprints,
+        accepts_long: request.accepts_long,
     })
 }
 
@@ -151,6 +164,8 @@ mod tests {
                 ttl,
                 negative_ttl,
                 datacenter: "dc1".to_owned(),
+                known_fingerprints: vec![ttl.into()],
+                accepts_long: !flag,
             }
             .encode_to_vec()
         });

@@ -68,6 +68,8 @@ pub(super) enum ChannelPurpose {
     Timeline,
     /// DNS queries, whose number clients determine.
     Dns,
+    /// DNS queries with long responses, which would delay the short responses.
+    LongDns,
 }
 
 /// Whether a node is a member of the cluster, as far as this member knows.

@@ -12,9 +12,9 @@ impl CallerRegistry {
         self.shared.readiness.is_ready()
     }
 
-    /// Another member that works with a quorum, and that this member reaches. None while this member leads.
-    pub fn peer_with_quorum(&self) -> Option<MemberId> {
-        self.shared.consensus.peer_with_quorum()
+    /// The reachable voters that work with a quorum, the best first. Empty while this member leads.
+    pub fn peers_with_quorum(&self) -> Vec<MemberId> {
+        self.shared.consensus.peers_with_quorum()
     }
 
     /// Identifies the caller to other members, if its token is valid.

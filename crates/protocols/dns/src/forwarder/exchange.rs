@@ -2,22 +2,27 @@
 
 use std::time::Duration;
 
-use quorate_model::Revision;
 use quorate_registry::DnsResponse;
 use tokio::{
     sync::watch,
     time::{Instant, timeout_at},
 };
 
-/// A question is forwarded once in this time, because the link may be the reason why this member is behind.
+/// A question is forwarded once in this time, unless the own answer changes.
 const FORWARD_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Clients do not wait while the last response is younger. The state of a ready member may be older.
+const CURRENT_FOR: Duration = Duration::from_secs(3);
+
+/// An older message is requested again: its fingerprint does not cover the addresses of host names.
+const MESSAGE_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// The approximate memory of an exchange without a response.
 const OVERHEAD_LEN: usize = 400;
 
 /// Shared by all queries with the same question. Cheap to clone.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Exchange(watch::Sender<State>);
+pub(super) struct Exchange(watch::Sender<State>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -25,33 +30,51 @@ struct State {
     is_pending: bool,
     /// Outlasts later failures, so that a lost packet does not bring a removed instance back.
     newest: Option<DnsResponse>,
-    /// The revision at which this member had the same answers. At that revision, only host names can change them.
-    equal_at: Option<Revision>,
+    /// The arrival of its message; none if the response has only confirmed the own answer.
+    received_at: Option<Instant>,
+    /// The fingerprint of the own answer at the last query.
+    own: u64,
+    /// The time and the own fingerprint of the last query that has succeeded.
+    confirmed: Option<(Instant, u64)>,
 }
 
 // === impl Exchange ===
 
 impl Exchange {
-    pub(super) fn is_due(&self) -> bool {
-        self.0.borrow().is_due()
+    pub(super) fn is_due(&self, own: u64) -> bool {
+        self.0.borrow().is_due(own)
     }
 
-    /// Returns whether the caller has to forward the query.
-    pub(super) fn begin(&self) -> bool {
-        self.0.send_if_modified(|state| {
-            let is_due = state.is_due();
-            if is_due {
-                (state.forwarded_at, state.is_pending) = (Some(Instant::now()), true);
+    pub(super) fn is_current(&self, own: u64) -> bool {
+        let confirmed = self.0.borrow().confirmed;
+        confirmed.is_some_and(|(at, fingerprint)| fingerprint == own && at.elapsed() < CURRENT_FOR)
+    }
+
+    /// Returns the known fingerprints if the caller has to forward the query.
+    pub(super) fn begin(&self, own: u64) -> Option<Vec<u64>> {
+        let mut known = None;
+        self.0.send_modify(|state| {
+            if state.is_due(own) {
+                (state.forwarded_at, state.is_pending, state.own) = (Some(Instant::now()), true, own);
+                let is_recent = state.received_at.is_some_and(|at| at.elapsed() < MESSAGE_AGE_MAX);
+                let recent = state.newest.iter().filter(|_| is_recent);
+                known = Some(recent.map(|it| it.fingerprint).chain([own]).collect());
             }
-            is_due
-        })
+        });
+        known
     }
 
     pub(super) fn end(&self, response: Option<DnsResponse>) {
         self.0.send_modify(|state| {
             state.is_pending = false;
-            if response.as_ref().map(|it| it.revision) >= state.newest.as_ref().map(|it| it.revision) {
-                (state.newest, state.equal_at) = (response, None);
+            let Some(new) = response else { return };
+            state.confirmed = state.forwarded_at.zip(Some(state.own));
+            match &mut state.newest {
+                Some(old) if old.revision > new.revision => {}
+                Some(old) if old.fingerprint == new.fingerprint && new.message.is_empty() => {
+                    old.revision = new.revision
+                }
+                _ => (state.received_at, state.newest) = ((!new.message.is_empty()).then(Instant::now), Some(new)),
             }
         });
     }
@@ -64,18 +87,9 @@ impl Exchange {
         }
     }
 
-    /// The response of the other member, if that is newer than the own answer and differs from it. An equal answer of
-    /// this member is better, because each client gets another order of the records.
-    pub(crate) fn newer_than(&self, revision: Revision, fingerprint: u64) -> Option<DnsResponse> {
-        let mut newer = None;
-        self.0.send_if_modified(|state| {
-            if state.newest.as_ref().is_some_and(|it| it.fingerprint == fingerprint) {
-                state.equal_at = Some(revision);
-            }
-            newer = (state.newest.clone()).filter(|it| it.revision > revision && state.equal_at != Some(revision));
-            false
-        });
-        newer
+    /// The newest response, unless that has only confirmed the own answer.
+    pub(super) fn newest(&self) -> Option<DnsResponse> {
+        self.0.borrow().newest.clone().filter(|it| !it.message.is_empty())
     }
 
     pub(super) fn memory(&self) -> usize {
@@ -86,20 +100,22 @@ impl Exchange {
 // === impl State ===
 
 impl State {
-    fn is_due(&self) -> bool {
-        !self.is_pending && self.forwarded_at.is_none_or(|at| at.elapsed() >= FORWARD_INTERVAL)
+    fn is_due(&self, own: u64) -> bool {
+        let has_lost_answer = own != self.own && self.received_at.is_none();
+        !self.is_pending && (has_lost_answer || self.forwarded_at.is_none_or(|at| at.elapsed() >= FORWARD_INTERVAL))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use quorate_model::Revision;
     use tokio::time::advance;
 
     use super::*;
 
-    fn response((revision, fingerprint): (u64, u64)) -> DnsResponse {
+    fn response((revision, fingerprint, message): (u64, u64, &'static str)) -> DnsResponse {
         DnsResponse {
-            message: "".into(),
+            message: message.into(),
             revision: Revision::new(revision),
             fingerprint,
         }
@@ -108,28 +124,25 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn exchange_is_paced_and_keeps_its_newest_response() {
         let exchange = Exchange::default();
-        for (received, kept) in [(Some((5, 1)), 1), (None, 1), (Some((4, 2)), 1), (Some((5, 3)), 3)] {
-            assert!(exchange.begin());
+        for (known, received, kept) in [
+            (vec![0], Some((5, 1, "a")), Some((5, 1, "a"))),
+            (vec![1, 0], None, Some((5, 1, "a"))),
+            (vec![1, 0], Some((4, 2, "b")), Some((5, 1, "a"))),
+            (vec![1, 0], Some((6, 1, "")), Some((6, 1, "a"))),
+            (vec![1, 0], Some((7, 0, "")), None),
+            (vec![0], Some((8, 2, "b")), Some((8, 2, "b"))),
+        ] {
+            assert_eq!(exchange.begin(0), Some(known));
             exchange.end(received.map(response));
-            assert_eq!(exchange.newer_than(Revision::ZERO, 0), Some(response((5, kept))));
-            assert!(!exchange.begin());
+            assert_eq!(exchange.newest(), kept.map(response));
+            assert_eq!((exchange.is_due(0), exchange.is_due(9)), (false, kept.is_none()));
             advance(FORWARD_INTERVAL).await;
         }
-        assert!(exchange.begin());
+        assert!(exchange.is_current(0) && !exchange.is_current(9));
+        advance(MESSAGE_AGE_MAX).await;
+        assert!(!exchange.is_current(0));
+        assert_eq!(exchange.begin(0), Some(vec![0]));
         advance(FORWARD_INTERVAL).await;
-        assert!(!exchange.begin(), "a query is pending");
-    }
-
-    #[test]
-    fn own_answer_is_used_if_it_is_as_new_or_was_equal_at_its_revision() {
-        let exchange = Exchange::default();
-        let uses_own = |(revision, fingerprint)| exchange.newer_than(Revision::new(revision), fingerprint).is_none();
-        exchange.end(Some(response((5, 7))));
-        assert_eq!(
-            [(1, 0), (2, 7), (2, 0), (3, 0), (5, 0)].map(uses_own),
-            [false, true, true, false, true]
-        );
-        exchange.end(Some(response((6, 8))));
-        assert!(!uses_own((2, 7)));
+        assert_eq!(exchange.begin(0), None, "a query is pending");
     }
 }
