@@ -128,7 +128,8 @@ async fn drain_waits_for_a_client_whose_names_were_refused() {
 #[tokio::test]
 #[ignore = "long: teams"]
 async fn drain_waits_for_a_client_whose_return_is_refused() {
-    for (is_delta, streams_max, names) in [(true, "10000", long_names(9_000)), (false, "20", Vec::new())] {
+    let invented = (0..1_100).map(|number| format!("a-{number}")).collect();
+    for (is_delta, streams_max, names) in [(true, "10000", long_names(9_000)), (false, "20", invented)] {
         let mut environment = ProcessEnvironment::default();
         (environment.variables).push(("QUORATE_WATCH_STREAMS_MAX".to_owned(), streams_max.into()));
         let site = Site::start(environment, "a").await;
@@ -151,6 +152,8 @@ async fn drain_waits_for_a_client_whose_return_is_refused() {
         }
         open(&version).try_next().await.map(drop).unwrap_err();
         assert_drain_has_one_laggard(&api, 8_000).await;
+        let stored = fs::read_to_string(site.cluster.member(1).data().join("snapshots/xds-clients")).unwrap();
+        assert!(stored.contains("a-web"), "a restart would not wait for the service");
     }
 }
 

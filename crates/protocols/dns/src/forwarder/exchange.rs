@@ -72,7 +72,7 @@ impl Exchange {
             match &mut state.newest {
                 Some(old) if old.revision > new.revision => {}
                 Some(old) if old.fingerprint == new.fingerprint && new.message.is_empty() => {
-                    old.revision = new.revision
+                    old.revision = new.revision;
                 }
                 _ => (state.received_at, state.newest) = ((!new.message.is_empty()).then(Instant::now), Some(new)),
             }

@@ -51,20 +51,21 @@ impl Drop for Stream {
                 self.session.watch(service);
             }
         }
+        let catalog = self.call.registry().catalog();
+        let exists = |key: &ServiceKey| {
+            (catalog.as_ref()).is_ok_and(|it| it.services_in_any_case(&key.namespace, &key.service).next().is_some())
+        };
         let Ok(share) = (self.shared.absent_names).acquire(self.call.caller(), self.session.memory()) else {
-            if (eviction.is_some() || !self.session.has_successor())
-                && let Ok(catalog) = self.call.registry().catalog()
-            {
-                let exists = |key: &ServiceKey| {
-                    catalog
-                        .services_in_any_case(&key.namespace, &key.service)
-                        .next()
-                        .is_some()
-                };
+            if eviction.is_some() || !self.session.has_successor() {
                 self.session.add_to_summary(exists);
             }
             return;
         };
+        // A large roster is stored late. After a crash, these services wait for the next attempt of the client.
+        let services = self.types.iter().flat_map(|it| it.subscriptions.services());
+        for service in services.filter(|key| is_evicted && exists(key)) {
+            self.session.record_served(service);
+        }
         self.session.mark_absent();
         let cause = if is_evicted {
             "the member had no room for the stream"
