@@ -91,6 +91,8 @@ struct Table {
     by_service: BTreeMap<ServiceKey, BTreeSet<u64>>,
     /// Those of these services that have had endpoints. Clients can invent any number of other names.
     served: BTreeSet<ServiceKey>,
+    /// The services of missing clients without a stream, until their summary is stored. A large roster is stored late.
+    summarized: BTreeSet<ServiceKey>,
     wildcards: BTreeSet<u64>,
     disconnected: DisconnectedSessions<ServiceKey>,
     /// The services whose clients of an earlier process of this member may still be waiting to reconnect.
@@ -171,6 +173,7 @@ impl Proxies {
                 by_session: BTreeSet::new(),
                 by_service: BTreeMap::new(),
                 served: BTreeSet::new(),
+                summarized: BTreeSet::new(),
                 wildcards: BTreeSet::new(),
                 disconnected: DisconnectedSessions::new(RECONNECT_TIME, limits.sessions_max),
                 awaited: UsedServices::NONE,

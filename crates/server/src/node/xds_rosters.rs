@@ -44,7 +44,7 @@ const REMOVAL_NOTICED_WITHIN: Duration = Duration::from_secs(15);
 /// The bytes per second that the file may take from the disk of the log.
 const WRITE_RATE: usize = 256 << 10;
 
-/// The same while new mirrors wait for their records.
+/// The same while new mirrors wait for their records, or the file lacks a missing client.
 const URGENT_WRITE_RATE: usize = 4 << 20;
 
 /// How long a stopping member responds to the other members, and waits for its clients to confirm the end.
@@ -88,18 +88,12 @@ impl RosterKeeper {
         keeper.rosters.hold_new_mirrors();
         let (this, consensus) = (keeper.clone(), consensus.clone());
         tasks.spawn("xds-rosters", TaskPolicy::Expendable, async move {
-            let store = async {
-                loop {
-                    let (len, _) = this.store().await;
-                    sleep(READ_INTERVAL + write_time(len, WRITE_RATE)).await;
-                }
-            };
             tokio::join!(
                 this.rosters.serve(run, &this.address),
                 follow_all(&consensus, &this.rosters),
                 record_use(&consensus, &this.rosters),
                 this.record_new_mirrors(&consensus),
-                store
+                this.keep_stored()
             );
         });
         Some(keeper)
@@ -133,6 +127,19 @@ impl RosterKeeper {
         Ok(())
     }
 
+    /// Never returns. The wait after a restart covers only the short backoff of a client that was just refused, so
+    /// missing clients are stored sooner than other changes.
+    async fn keep_stored(&self) {
+        loop {
+            let (len, _) = self.store().await;
+            let due_at = Instant::now() + READ_INTERVAL + write_time(len, WRITE_RATE);
+            sleep(READ_INTERVAL + write_time(len, URGENT_WRITE_RATE)).await;
+            while Instant::now() < due_at && !self.rosters.has_new_missing() {
+                sleep(PAGE_PAUSE).await;
+            }
+        }
+    }
+
     /// Never returns. Admits each new mirror once its record is in the file, and at another member.
     async fn record_new_mirrors(&self, consensus: &Consensus) {
         loop {
@@ -149,7 +156,7 @@ impl RosterKeeper {
 
     /// Writes the file if it is outdated. Returns the number of bytes, and whether the file is current.
     async fn store(&self) -> (usize, bool) {
-        let this = self.clone();
+        let (this, summarized) = (self.clone(), self.rosters.summarized_services());
         let writing = spawn_blocking(move || {
             let mut unsaved = this.unsaved.lock().unwrap_or_else(PoisonError::into_inner);
             let has_failed = unsaved.is_some();
@@ -163,7 +170,11 @@ impl RosterKeeper {
             }
             Some((bytes.len(), unsaved.is_none()))
         });
-        writing.await.map_or((0, false), |written| written.unwrap_or((0, true)))
+        let (len, is_current) = writing.await.map_or((0, false), |written| written.unwrap_or((0, true)));
+        if is_current {
+            self.rosters.confirm_summarized(&summarized);
+        }
+        (len, is_current)
     }
 }
 

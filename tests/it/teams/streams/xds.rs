@@ -157,9 +157,8 @@ async fn drain_waits_for_a_client_whose_return_is_refused() {
     }
 }
 
-#[tokio::test]
-#[ignore = "long: teams"]
-async fn drain_waits_for_a_refused_client_beyond_the_memory_for_missing_clients() {
+/// Fills the memory for missing clients, and then lets the member refuse the only client of `a-web`.
+async fn refuse_beyond_the_memory_for_missing_clients() -> Site {
     let mut environment = ProcessEnvironment::default();
     (environment.variables).push(("QUORATE_WATCH_STREAMS_MAX".to_owned(), "20".into()));
     let site = Site::start(environment, "a").await;
@@ -188,8 +187,41 @@ async fn drain_waits_for_a_refused_client_beyond_the_memory_for_missing_clients(
         .await
         .map(drop)
         .unwrap_err();
+    site
+}
+
+#[tokio::test]
+#[ignore = "long: teams"]
+async fn drain_waits_for_a_refused_client_beyond_the_memory_for_missing_clients() {
+    let site = refuse_beyond_the_memory_for_missing_clients().await;
+    let api = site.native().await;
     let line = "POST /v1/services/a-web/instances/1/drain?propagate.timeoutMs=8000".to_owned();
     let drained = api.call((line, json!({}))).await;
     assert_eq!(drained["propagation"]["laggardCount"], 1, "{drained}");
     assert!(drained.to_string().contains("several"), "{drained}");
+
+    site.cluster.member(1).restart();
+    site.cluster.member(1).wait_ready().await;
+    let line = "POST /v1/services/a-web/instances/2/drain?propagate.timeoutMs=2000".to_owned();
+    let drained = site.native().await.call((line, json!({}))).await;
+    assert!(
+        drained.to_string().contains("several"),
+        "the summary was not stored: {drained}"
+    );
+}
+
+#[tokio::test]
+#[ignore = "long: teams"]
+async fn drain_after_a_crash_waits_for_a_refused_client_beyond_the_memory_for_missing_clients() {
+    let site = refuse_beyond_the_memory_for_missing_clients().await;
+    let member = site.cluster.member(1);
+    sleep(Duration::from_secs(2)).await;
+    member.kill();
+    // The client backs off meanwhile, so the wait has to outlast the wait for native watchers.
+    sleep(Duration::from_secs(10)).await;
+    member.start();
+    member.wait_ready().await;
+    let line = "POST /v1/services/a-web/instances/1/drain?propagate.timeoutMs=18000".to_owned();
+    let drained = site.native().await.call((line, json!({}))).await;
+    assert!(drained["propagation"]["laggardCount"].as_u64() > Some(0), "{drained}");
 }

@@ -33,9 +33,10 @@ impl ProxyPresence {
         Self(hub.clone())
     }
 
-    /// The services of which open streams have got endpoints.
+    /// The services of which open streams have got endpoints, and the services of summaries that are not stored yet.
     pub fn services(&self) -> UsedServices {
-        UsedServices::of(self.0.proxies().table().served.iter())
+        let table = self.0.proxies().table();
+        UsedServices::of(table.served.union(&table.summarized))
     }
 
     /// Adds the other services of the open streams, as far as they fit.

@@ -289,6 +289,25 @@ impl Rosters {
         self.0.proxies().copies().take_changed()
     }
 
+    /// Whether [`Self::take_changed`] has a missing client that its last result lacked.
+    pub fn has_new_missing(&self) -> bool {
+        self.0.proxies().copies().new_missing > 0
+    }
+
+    /// The services whose summary may not be stored. Call it before [`Self::take_changed`].
+    pub fn summarized_services(&self) -> BTreeSet<ServiceKey> {
+        self.0.proxies().table().summarized.clone()
+    }
+
+    /// Records that the stored summaries have these services.
+    pub fn confirm_summarized(&self, services: &BTreeSet<ServiceKey>) {
+        self.0
+            .proxies()
+            .table()
+            .summarized
+            .retain(|key| !services.contains(key));
+    }
+
     /// Restores the content of an earlier process of `member`. If it has peers, only these know which of its connected
     /// clients have moved during the outage.
     pub fn restore(&self, mut stored: StoredRosters, member: MemberId, has_peers: bool) {

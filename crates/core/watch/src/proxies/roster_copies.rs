@@ -29,6 +29,8 @@ pub(super) struct RosterCopies {
     /// The subscriptions of mirrors at this member.
     pub(super) subscribed: BTreeMap<u64, Subscribed>,
     pub(super) has_changed: bool,
+    /// The number of changes that concern missing clients.
+    pub(super) new_missing: usize,
 }
 
 /// The roster of the latest process of a member.
@@ -84,6 +86,7 @@ impl RosterCopies {
                 self.uses_xds |= client.mirror.is_none();
                 self.has_mirrors |= client.mirror.is_some();
                 self.has_changed = true;
+                self.new_missing += usize::from(client.former_member.is_some());
                 copy.clients.insert(client.stream, client);
             }
         }
@@ -187,6 +190,7 @@ impl RosterCopies {
     }
 
     pub(super) fn take_changed(&mut self) -> Option<StoredRosters> {
+        self.new_missing = 0;
         let page = |copy: &RosterCopy| RosterPage {
             position: copy.position,
             address: copy.address.clone(),

@@ -13,6 +13,9 @@ use tokio::sync::Notify;
 use super::{Marks, Presence, Proxy, earliest, lowered, roster::service_hash};
 use crate::{Hub, Watcher, disconnected::DisconnectedSession};
 
+/// Limits the memory while no roster can be stored. A tenth of this number already stands for all services.
+const SUMMARIZED_MAX: usize = 200_000;
+
 /// The approximate memory of a session without its services, and of a service beside twice its name.
 const SESSION_LEN: usize = 4 << 10;
 const SERVICE_LEN: usize = 300;
@@ -279,12 +282,20 @@ impl ProxySession {
             .collect();
         let Some(member) = table.member else { return };
         drop(table);
-        let used = keys.iter().filter(|(key, is_served)| *is_served || exists(key));
-        let hashes = used.map(|(key, _)| service_hash(key)).collect();
+        let used = keys.into_iter().filter(|(key, is_served)| *is_served || exists(key));
+        let used: Vec<_> = used.map(|(key, _)| key).collect();
+        let hashes = used.iter().map(service_hash).collect();
         let mut copies = self.hub.proxies().copies();
         if copies.missing.add_to_summaries(member, hashes) {
             (copies.has_changed, copies.uses_xds) = (true, true);
+            copies.new_missing += 1;
         }
+        drop(copies);
+        let summarized = &mut self.hub.proxies().table().summarized;
+        if summarized.len() < SUMMARIZED_MAX {
+            summarized.extend(used);
+        }
+        self.hub.proxies().subscribed.notify_one();
     }
 
     /// Whether a barrier may still wait for the client: it has a service that it may read, and was not dismissed.
