@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod connections;
 mod lag;
 pub(crate) mod resolvers;
 mod rules;
@@ -78,6 +79,24 @@ fn answers(response: &Message) -> Vec<String> {
     answers
 }
 
+/// A message as TCP carries it.
+fn framed(message: &Message) -> Vec<u8> {
+    let bytes = message.to_vec().unwrap();
+    [u16::try_from(bytes.len()).unwrap().to_be_bytes().into(), bytes].concat()
+}
+
+/// Sends a query on an open connection, and returns the response.
+async fn exchange(connection: &mut TcpStream, query: &Message) -> Message {
+    connection.write_all(&framed(query)).await.unwrap();
+    receive(connection).await
+}
+
+async fn receive(connection: &mut TcpStream) -> Message {
+    let mut response = vec![0; connection.read_u16().await.unwrap().into()];
+    connection.read_exact(&mut response).await.unwrap();
+    Message::from_vec(&response).unwrap()
+}
+
 // === impl DnsClient ===
 
 impl DnsClient {
@@ -102,13 +121,7 @@ impl DnsClient {
 
     /// Sends a query over TCP.
     pub(crate) async fn send_over_tcp(self, query: &Message) -> Message {
-        let query = query.to_vec().unwrap();
-        let mut connection = TcpStream::connect(self.0).await.unwrap();
-        connection.write_u16(query.len().try_into().unwrap()).await.unwrap();
-        connection.write_all(&query).await.unwrap();
-        let mut response = vec![0; connection.read_u16().await.unwrap().into()];
-        connection.read_exact(&mut response).await.unwrap();
-        Message::from_vec(&response).unwrap()
+        exchange(&mut TcpStream::connect(self.0).await.unwrap(), query).await
     }
 
     /// The code of the response, and the data of its answers.

@@ -11,6 +11,12 @@ const OWN_FILES: u64 = 512;
 /// Files for connections from peers. Each peer has a few, which leaves enough for 768 probes on their behalf.
 const PEER_CONNECTIONS: u64 = 1_024;
 
+/// Files for DNS connections, however low the limit is. They reduce no other limit.
+const DNS_CONNECTIONS_MIN: u64 = 256;
+
+/// The maximum number of files for DNS connections: enough for proxies that ask for 10,000 names at once.
+const DNS_CONNECTIONS_MAX: u64 = 4_096;
+
 /// The limit of open files of this process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct OpenFiles {
@@ -60,6 +66,18 @@ impl OpenFiles {
         (all.saturating_sub(reserved).max(all / listeners) / listeners).max(1)
     }
 
+    /// The limit of DNS connections: a sixteenth of a usual limit of open files.
+    pub(crate) fn dns_connections_max(self) -> usize {
+        to_usize((self.max / 16).clamp(DNS_CONNECTIONS_MIN, DNS_CONNECTIONS_MAX))
+    }
+
+    /// The files that remain beside a DNS server.
+    pub(crate) fn without_dns(self) -> Self {
+        Self {
+            max: self.max - (self.dns_connections_max() as u64 - DNS_CONNECTIONS_MIN),
+        }
+    }
+
     /// The limit of peer connections: an eighth of a low limit of open files.
     pub(crate) fn peer_connections_max(self) -> usize {
         to_usize(PEER_CONNECTIONS.min(self.max / 8))
@@ -102,5 +120,9 @@ mod tests {
         assert_eq!(OpenFiles { max: 1_024 }.client_connections_max(false), 384);
         assert_eq!(OpenFiles { max: 65_536 }.client_connections_max(false), 63_872);
         assert_eq!(OpenFiles { max: 65_536 }.client_connections_max(true), 61_824);
+        for (max, dns, left) in [(200, 256, 200), (8_192, 512, 7_936), (100_000, 4_096, 96_160)] {
+            let files = OpenFiles { max };
+            assert_eq!((files.dns_connections_max(), files.without_dns().max()), (dns, left));
+        }
     }
 }

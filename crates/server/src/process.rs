@@ -213,6 +213,7 @@ fn client_connections_allowed(config: &Config, files: OpenFiles) -> usize {
     let tls = config.tls();
     let with_tls = tls.client().files().is_some() || tls.peer().files().is_some();
     let listeners = 1 + usize::from(config.consul().is_some()) + usize::from(config.eureka().is_some());
+    let files = config.dns().map_or(files, |_| files.without_dns());
     files.shared_client_connections_max(listeners, with_tls)
 }
 

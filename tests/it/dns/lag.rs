@@ -3,7 +3,7 @@
 use std::{fs, time::Duration};
 
 use quorate_tests::{Direction, ProcessEnvironment, Proxy, TrafficMode};
-use tokio::time::sleep;
+use tokio::time::{interval, sleep};
 
 use super::*;
 use crate::eureka::{self, Eureka};
@@ -122,4 +122,99 @@ async fn learner_that_is_behind_sends_eureka_clients_away_only_while_it_knows_a_
     wait_for(503).await;
     cluster.member(1).kill();
     wait_for(200).await;
+}
+
+/// A leader with the instances `a` and `b` of `web` and `s0` to `s9`, and a learner that lacks the removals of `a`.
+/// The first proxy carries the forwarded queries.
+async fn start_distant_learner() -> (Cluster, DnsClient, [Proxy; 2]) {
+    let mut cluster = Cluster::empty();
+    let (dns, link) = (DnsClient::of(&cluster, 2), Proxy::start(cluster.addresses(1).peer));
+    cluster
+        .add(&["--bootstrap".to_owned(), format!("--advertise-peer={}", link.address())])
+        .wait_ready()
+        .await;
+    let services = (0..10).map(|number| format!("s{number}"));
+    for service in services.clone().chain(["web".to_owned()]) {
+        register(&cluster, &service, "a", "10.0.0.1", 80, &[]).await;
+        register(&cluster, &service, "b", "10.0.0.2", 80, &[]).await;
+    }
+    let log = drain_beside_a_slow_learner(&mut cluster, None, &[("QUORATE_LISTEN_DNS", dns.0.to_string())]).await;
+    for service in services {
+        cluster.run_ok(&["deregister", &service, "--id", "a"]).await;
+    }
+    dns.wait_for("web.service.quorate.", &["10.0.0.2"]).await;
+    (cluster, dns, [link, log])
+}
+
+#[tokio::test]
+#[ignore = "long: dns"]
+async fn invented_names_leave_forwarding_to_the_other_queries_of_their_address() {
+    let (_cluster, dns, [link, _log]) = start_distant_learner().await;
+    link.set(Direction::ToClient, TrafficMode::Delayed(Duration::from_millis(250)));
+    let client = TcpStream::connect(dns.0).await.unwrap().local_addr().unwrap();
+    let socket = UdpSocket::bind((client.ip(), 0)).await.unwrap();
+    let flood = async {
+        let mut ticks = interval(Duration::from_millis(2));
+        for number in 0..u64::MAX {
+            ticks.tick().await;
+            for name in [
+                format!("x{number}.service.consul."),
+                format!("x{number}.web.service.consul."),
+            ] {
+                socket
+                    .send_to(&query(&name, RecordType::A).to_vec().unwrap(), dns.0)
+                    .await
+                    .unwrap();
+            }
+        }
+    };
+    let asking = async {
+        let questions = (0..10).map(|number| query(&format!("s{number}.service.consul."), RecordType::A));
+        // The first round needs slots. The second round shows the results, also if they took longer than a client waits.
+        for is_second in [false, true] {
+            sleep(Duration::from_secs(3)).await;
+            for question in questions.clone() {
+                let found = answers(&dns.send_over_tcp(&question).await);
+                assert!(!is_second || found == ["10.0.0.2"], "{found:?} for {question}");
+            }
+        }
+    };
+    tokio::select! {
+        () = flood => unreachable!("the flood has no end"),
+        () = asking => {}
+    }
+}
+
+#[tokio::test]
+#[ignore = "long: dns"]
+async fn pipelined_queries_share_one_wait_for_a_distant_leader() {
+    let (_cluster, dns, [link, _log]) = start_distant_learner().await;
+    link.set(Direction::ToClient, TrafficMode::Delayed(Duration::from_millis(850)));
+    let (mut connection, mut queries) = (TcpStream::connect(dns.0).await.unwrap(), Vec::new());
+    for number in 0..200 {
+        queries.extend(framed(&query(&format!("x{number}.service.consul."), RecordType::A)));
+    }
+    connection.write_all(&queries).await.unwrap();
+    let reading = async {
+        for _ in 0..200 {
+            assert_eq!(
+                receive(&mut connection).await.metadata.response_code,
+                ResponseCode::NXDomain
+            );
+        }
+    };
+    timeout(READY_WITHIN, reading).await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "long: dns"]
+async fn pipelined_queries_are_forwarded_together() {
+    let (_cluster, dns, [link, _log]) = start_distant_learner().await;
+    link.set(Direction::ToClient, TrafficMode::Delayed(Duration::from_millis(150)));
+    let mut connection = TcpStream::connect(dns.0).await.unwrap();
+    let queries = (0..10).flat_map(|number| framed(&query(&format!("s{number}.service.consul."), RecordType::A)));
+    connection.write_all(&queries.collect::<Vec<_>>()).await.unwrap();
+    for number in 0..10 {
+        assert_eq!(answers(&receive(&mut connection).await), ["10.0.0.2"], "s{number}");
+    }
 }

@@ -3,12 +3,13 @@
 //! A slow link may be the reason why this member is behind, so the responses have to leave room for the log.
 
 mod exchange;
+mod groups;
 mod peer_choice;
 
 use std::{
     net::SocketAddr,
     sync::{
-        Arc,
+        Arc, LazyLock,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -16,31 +17,27 @@ use std::{
 
 use futures::{FutureExt as _, future::join};
 use quorate_gateway::{Call, ResponseCache};
-use quorate_registry::{
-    CallerKey, CallerLimit, CallerRegistry, DnsQuery, DnsResponse, Sender, Share, Shares, TaskPolicy, Tasks,
-};
+use quorate_registry::{CallerRegistry, DnsQuery, DnsResponse, Sender, TaskPolicy, Tasks};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::{
     Parts, TimesToLive,
-    message::{Request, Transport},
+    message::{Answer, Request, Transport, has_answers},
     read_queues::ReadQueues,
     server::CONCURRENT_QUERIES,
 };
 use exchange::Exchange;
+use groups::{GroupLimit, Groups, Permit, hash};
 use peer_choice::PeerChoice;
 
 /// How long a client waits for the other member. The least patient clients give up after a second.
-const WAIT_MAX: Duration = Duration::from_millis(800);
+pub(crate) const WAIT_MAX: Duration = Duration::from_millis(800);
 
 /// The timeout of a forwarded query. A response that is too late for its client serves the next client.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The queries that wait. Further queries get the newest answer at once, so that no query is dropped for lack of room.
 const WAITING_MAX: usize = CONCURRENT_QUERIES / 2;
-
-/// A query over TCP counts as this many, so that 24 of an address wait: `HAProxy` opens further connections meanwhile.
-const TCP_WEIGHT: usize = 32;
 
 /// A short response fits into one packet.
 pub(crate) const SHORT_LEN_MAX: usize = 1_232;
@@ -57,7 +54,7 @@ const LONG_QUEUED_MAX: usize = 256;
 /// The interval at which a query checks for a free slot.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The memory for the last responses: about 30,000 short responses.
+/// The memory of each cache: about 30,000 short responses.
 const CACHE_LEN_MAX: usize = 32 << 20;
 
 /// The result of [`Request::canonical`], and whether the client uses TCP.
@@ -68,14 +65,18 @@ pub(crate) struct Forwarder {
     tasks: Tasks,
     ttl: TimesToLive,
     datacenter: String,
-    waiting: Arc<Shares>,
-    short_slots: Arc<Shares>,
-    long_queued: Arc<Shares>,
-    /// Only one question of each caller waits for `long_slot`, so that the callers take turns.
-    long_queues: ReadQueues<CallerKey>,
+    waiting: GroupLimit,
+    short_slots: GroupLimit,
+    long_queued: GroupLimit,
+    /// Only one question of each group waits in the queue of the next larger group, so that the groups take turns.
+    long_queues: ReadQueues<u64>,
     long_slot: tokio::sync::Mutex<()>,
     /// The version is the token of the clients.
     exchanges: ResponseCache<Question, Option<Sender>, Exchange>,
+    /// The exchanges with a changed answer, which a flood of invented names would push out of `exchanges`.
+    changed: ResponseCache<Question, Option<Sender>, Exchange>,
+    /// The hashes of the last 65,536 questions, in about 5 MiB.
+    asked: ResponseCache<u64, (), ()>,
     /// The highest revision of all responses; 0 before the first response.
     highest_revision: AtomicU64,
     peer: PeerChoice,
@@ -87,12 +88,14 @@ impl Forwarder {
             tasks: parts.tasks.clone(),
             ttl: parts.ttl,
             datacenter: parts.datacenter.clone(),
-            waiting: parts.gateway.new_limit(CallerLimit::Requests, WAITING_MAX),
-            short_slots: parts.gateway.new_limit(CallerLimit::Requests, SHORT_SLOTS),
-            long_queued: parts.gateway.new_limit(CallerLimit::Requests, LONG_QUEUED_MAX),
+            waiting: GroupLimit::new(WAITING_MAX),
+            short_slots: GroupLimit::new(SHORT_SLOTS),
+            long_queued: GroupLimit::new(LONG_QUEUED_MAX),
             long_queues: ReadQueues::new(),
             long_slot: tokio::sync::Mutex::default(),
             exchanges: ResponseCache::new(CACHE_LEN_MAX),
+            changed: ResponseCache::new(CACHE_LEN_MAX),
+            asked: ResponseCache::new(CACHE_LEN_MAX),
             highest_revision: AtomicU64::new(0),
             peer: PeerChoice::default(),
         }
@@ -104,24 +107,29 @@ impl Forwarder {
         !registry.is_ready() || highest > 0 && highest > registry.revision().get()
     }
 
-    /// Forwards a query if that is due, and returns the newest response. `own` is the fingerprint of the own answer.
+    pub(crate) fn has_waiting_queries(&self) -> bool {
+        self.waiting.is_used()
+    }
+
+    /// Forwards a query if that is due, and returns the newest response.
     pub(crate) async fn ask(
         self: &Arc<Self>,
         call: &Call,
         request: &Request<'_>,
         client: SocketAddr,
-        own: u64,
-        arrived_at: Instant,
+        own_answer: &Answer,
+        deadline: Instant,
     ) -> Option<DnsResponse> {
         let (registry, question) = (
             call.registry(),
             (request.canonical(), request.transport() == Transport::Tcp),
         );
-        let sender = registry.identity_for_peers();
-        let known = || self.exchanges.get(&question, |version| *version == sender);
+        let (sender, own) = (registry.identity_for_peers(), own_answer.fingerprint());
+        let known = || self.known(&question, sender);
+        let groups = LazyLock::new(|| self.classify(call, &question, own_answer));
         let forwarding = async {
             while known().is_none_or(|exchange| exchange.is_due(own)) {
-                let Ok(slot) = self.short_slots.acquire_unreported(call.caller(), 1) else {
+                let Some(slot) = self.short_slots.acquire(*groups) else {
                     sleep(CHECK_INTERVAL).await;
                     continue;
                 };
@@ -139,8 +147,8 @@ impl Forwarder {
                         accepts_long: false,
                     };
                     // Stored only now, so that a flood of questions fills the cache no faster than the link allows.
-                    self.store(&query, &exchange);
-                    let task = Arc::clone(self).forward(registry.clone(), query, exchange, slot);
+                    self.store(&query, &exchange, *groups);
+                    let task = Arc::clone(self).forward(registry.clone(), query, exchange, *groups, slot);
                     self.tasks.spawn("dns-forward", TaskPolicy::Expendable, task);
                 }
                 break;
@@ -150,11 +158,10 @@ impl Forwarder {
             }
         };
         if !registry.is_ready() && self.peer.current(|| registry.peers_with_quorum()).is_some() {
-            let weight = if question.1 { TCP_WEIGHT } else { 1 };
             if known().is_none_or(|exchange| !exchange.is_current(own))
-                && let Ok(_waiting) = self.waiting.acquire_unreported(call.caller(), weight)
+                && let Some(_waiting) = self.waiting.acquire(*groups)
             {
-                let _is_in_time = timeout_at(arrived_at + WAIT_MAX, forwarding).await;
+                let _is_in_time = timeout_at(deadline, forwarding).await;
             } else {
                 // Only starts the query, for later clients.
                 forwarding.now_or_never();
@@ -163,24 +170,58 @@ impl Forwarder {
         known()?.newest()
     }
 
+    fn known(&self, question: &Question, sender: Option<Sender>) -> Option<Exchange> {
+        let caches = [&self.changed, &self.exchanges];
+        caches
+            .iter()
+            .find_map(|it| it.get(question, |version| *version == sender))
+    }
+
+    fn classify(&self, call: &Call, question: &Question, own: &Answer) -> Groups {
+        let (registry, key) = (call.registry(), hash(question));
+        let forwarded = self
+            .known(question, registry.identity_for_peers())
+            .and_then(|it| it.newest());
+        let is_repeated = self.asked.get(&key, |()| true).is_some();
+        self.asked.insert(key, (), (), 0);
+        let team_of = |service: &_| registry.catalog().ok()?.team_of(service);
+        Groups::new(
+            call.caller(),
+            own,
+            forwarded.map(|it| it.fingerprint),
+            is_repeated,
+            team_of,
+        )
+    }
+
     /// Asks for a short response, and then for a long response if necessary.
-    async fn forward(self: Arc<Self>, registry: CallerRegistry, query: DnsQuery, exchange: Exchange, slot: Share) {
+    async fn forward(
+        self: Arc<Self>,
+        registry: CallerRegistry,
+        query: DnsQuery,
+        exchange: Exchange,
+        groups: Groups,
+        slot: Permit,
+    ) {
         let (response, pause) = self.send(&registry, query.clone()).await;
         let is_too_long =
             |it: &DnsResponse| it.message.is_empty() && !query.known_fingerprints.contains(&it.fingerprint);
         let end = |response| {
             exchange.end(response);
-            self.store(&query, &exchange);
+            self.store(&query, &exchange, groups);
         };
         let completing = async {
             if !response.as_ref().is_some_and(is_too_long) {
                 return end(response);
             }
-            let caller = query.client.ip().into();
-            let Ok(_place) = self.long_queued.acquire_unreported(caller, 1) else {
+            let Some(_place) = self.long_queued.acquire(groups) else {
                 return end(None);
             };
-            let _turn = (self.long_queues.enter(caller).await, self.long_slot.lock().await);
+            let mut turns = Vec::new();
+            for group in groups.keys() {
+                turns.push(self.long_queues.enter(group).await);
+            }
+            let _turn = (turns, self.long_slot.lock().await);
             let (response, pause) = self
                 .send(
                     &registry,
@@ -220,11 +261,18 @@ impl Forwarder {
         }
     }
 
-    fn store(&self, query: &DnsQuery, exchange: &Exchange) {
+    fn store(&self, query: &DnsQuery, exchange: &Exchange, groups: Groups) {
         let (question, memory) = (
             (query.message.to_vec(), query.is_tcp),
             2 * query.message.len() + exchange.memory(),
         );
+        if exchange
+            .newest()
+            .is_some_and(|it| groups.has_own_records || has_answers(&it.message))
+        {
+            self.changed
+                .insert(question.clone(), query.sender, exchange.clone(), memory);
+        }
         self.exchanges.insert(question, query.sender, exchange.clone(), memory);
     }
 }

@@ -16,6 +16,7 @@ mod records;
 mod resolver;
 mod rotation;
 mod server;
+mod tcp;
 mod templates;
 
 use std::sync::Arc;
@@ -29,7 +30,8 @@ use resolver::Resolver;
 pub use hosts::{HostLookups, Hosts, ServiceHosts};
 pub use peers::serve_peers;
 pub use resolver::{QUERY, REVERSE_QUERY};
-pub use server::{Datagram, answer_datagrams, serve_tcp};
+pub use server::{Datagram, answer_datagrams};
+pub use tcp::serve_tcp;
 
 /// The longest query that is accepted. Queries consist of one name and options.
 pub const QUERY_LEN_MAX: u16 = 4_096;

@@ -86,6 +86,11 @@ pub(crate) struct Answer {
     pub(crate) authority: Vec<u8>,
 }
 
+/// Whether the header of a response counts any answer.
+pub(crate) fn has_answers(response: &[u8]) -> bool {
+    response.get(6..8).is_some_and(|count| count != [0, 0])
+}
+
 // === impl Request ===
 
 impl<'a> Request<'a> {
@@ -133,7 +138,11 @@ impl<'a> Request<'a> {
         bytes.extend(counts.map(u16::to_be_bytes).as_flattened());
         bytes.extend(self.key());
         if let Some(edns) = edns {
-            edns.write(&mut bytes, self.envelope.len_max(), 0);
+            // Rounded down to a usual size, so that clients cannot turn one question into thousands.
+            let usual = [8_192, 4_096, 1_232]
+                .into_iter()
+                .find(|len| *len <= self.envelope.len_max());
+            edns.write(&mut bytes, usual.unwrap_or(512), 0);
         }
         bytes
     }

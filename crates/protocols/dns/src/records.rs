@@ -12,7 +12,7 @@ use std::{
 };
 
 use hickory_proto::rr::RecordType;
-use quorate_model::Address;
+use quorate_model::{Address, ServiceKey};
 use rand::{Rng, seq::SliceRandom as _};
 
 use super::{
@@ -46,6 +46,10 @@ const SECONDARY_TIMES: [u32; 3] = [3_600, 600, 86_400];
 /// The answers to a question, with the addresses of the names in them.
 #[derive(Debug, Default)]
 pub(crate) struct Records {
+    /// The service that the name stands for.
+    pub(crate) service: Option<ServiceKey>,
+    /// False if the records follow from the name alone, or from the list of members.
+    pub(crate) is_from_catalog: bool,
     ttl: u32,
     bytes: Vec<u8>,
     /// The place of each answer in `bytes`, and the index of its target.

@@ -26,7 +26,7 @@ use tokio::{sync::OwnedMutexGuard, time::Instant};
 use super::{
     Parts, TimesToLive,
     directory::{Directory, NodeName},
-    forwarder::{Forwarder, SHORT_LEN_MAX},
+    forwarder::{Forwarder, SHORT_LEN_MAX, WAIT_MAX},
     hosts::Hosts,
     labels::{Labels, ReadKind},
     message::{Answer, Request, Transport},
@@ -73,7 +73,7 @@ const UNQUEUED_INSTANCES_MAX: usize = 100;
 /// Answers questions.
 #[derive(Debug)]
 pub(crate) struct Resolver {
-    gateway: Gateway,
+    pub(crate) gateway: Gateway,
     ttl: TimesToLive,
     datacenter: String,
     random: Mutex<SmallRng>,
@@ -141,17 +141,22 @@ impl Resolver {
         self.ttl == ttl && self.datacenter == datacenter
     }
 
+    /// Whether any query waits for another member.
+    pub(crate) fn has_waiting_queries(&self) -> bool {
+        self.forwarder.has_waiting_queries()
+    }
+
     /// A random number for the order of answers.
     fn draw(&self) -> usize {
         self.random().next_u32() as usize
     }
 
-    /// The response to a query of the client at `source`. `arrived_at` is absent if the query has just arrived.
+    /// The response to a query of the client at `source`. `deadline` shortens a wait for another member.
     pub(crate) async fn respond(
         self: &Arc<Self>,
         request: &Request<'_>,
         source: SocketAddr,
-        arrived_at: Option<Instant>,
+        deadline: Option<Instant>,
     ) -> Vec<u8> {
         let connection = ClientConnection::from(source);
         let operation = reverse_address(request.query.name()).map_or(QUERY, |_| REVERSE_QUERY);
@@ -160,8 +165,8 @@ impl Resolver {
             let call = self.gateway.admit(operation, credentials, Some(TIMEOUT)).await?;
             let handler = async {
                 if self.forwarder.is_needed(call.registry()) {
-                    let arrived_at = arrived_at.unwrap_or_else(Instant::now);
-                    return Box::pin(self.newest_response(&call, request, source, arrived_at)).await;
+                    let deadline = deadline.unwrap_or_else(|| Instant::now() + WAIT_MAX);
+                    return Box::pin(self.newest_response(&call, request, source, deadline)).await;
                 }
                 Ok(request.respond(&self.answer(&call, request).await?, self.draw()))
             };
@@ -176,14 +181,11 @@ impl Resolver {
         call: &Call,
         request: &Request<'_>,
         source: SocketAddr,
-        arrived_at: Instant,
+        deadline: Instant,
     ) -> Result<Vec<u8>, Error> {
         let first_revision = call.registry().revision();
         let mut own = self.answer(call, request).await?;
-        let other = self
-            .forwarder
-            .ask(call, request, source, own.fingerprint(), arrived_at)
-            .await;
+        let other = self.forwarder.ask(call, request, source, &own, deadline).await;
         // A barrier may have passed this member meanwhile.
         let revision = call.registry().revision();
         if revision != first_revision {
@@ -521,6 +523,7 @@ impl Resolver {
                     .map(|it| (&it.host, reader.targets(&it.host), it.port, it.weight)),
             );
         }
+        (records.service, records.is_from_catalog) = (services.first().cloned(), true);
         let (records, sources) = (Arc::new(records), reader.sources);
         let memory = records.memory() + sources.memory() + 2 * key.len();
         let version = Version {
@@ -598,6 +601,7 @@ impl Resolver {
             return Ok(ResponseCode::Refused.into());
         }
         let mut records = Records::new(self.ttl.positive);
+        records.is_from_catalog = true;
         if [RecordType::PTR, RecordType::ANY].contains(&kind) {
             let mut names: Vec<Vec<u8>> = services.iter().filter_map(service_name).collect();
             // Names that differ only in case are equal.

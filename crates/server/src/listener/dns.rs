@@ -19,10 +19,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::server::Connected as _;
 
 use super::{BindError, BoundTcpListener, Connection, Listener, client_connections};
-use crate::tls::ListenerTls;
-
-/// Open connections. Clients use TCP only for long responses, and close the connection afterwards.
-const CONNECTIONS_MAX: usize = 256;
+use crate::{open_files::OpenFiles, tls::ListenerTls};
 
 /// The datagrams of one system call. More would save little, and delay the first response.
 const BATCH_LEN: usize = 32;
@@ -71,7 +68,9 @@ fn queries(socket: &UdpSocket) -> BoxStream<'_, Datagram> {
 impl DnsSockets {
     /// Listens on `address`, with `runtime` for I/O events.
     pub fn bind(address: SocketAddr, runtime: &Handle) -> Result<Self, BindError> {
-        let tcp = BoundTcpListener::bind(address, FLAG, runtime)?;
+        // The backlog stays short: `HAProxy` leaks each connection that waits there during a pause of this member.
+        let tcp = BoundTcpListener::bind(address, FLAG, runtime)?
+            .with_connections_max(OpenFiles::raise().dns_connections_max());
         let failed = |error| BindError::new(address, FLAG, &error);
         let udp = BoundSocket::bind(address).map_err(failed)?;
         udp.set_nonblocking(true).map_err(failed)?;
@@ -84,6 +83,11 @@ impl DnsSockets {
         })
     }
 
+    /// The connections that stay open: less than the share of one address, so that a new connection is always accepted.
+    pub(crate) fn open_max(&self) -> usize {
+        self.tcp.connections_max() / 8 * 5
+    }
+
     /// The socket for UDP, and the connections over TCP, with the addresses of their clients. Connections above the limit
     /// or above the share of their address are closed. All connections are aborted when `abort` is cancelled.
     pub(crate) fn split(
@@ -91,7 +95,7 @@ impl DnsSockets {
         abort: CancellationToken,
         reports: Arc<LimitReports>,
     ) -> (UdpSocket, impl Stream<Item = (Connection, SocketAddr)>) {
-        let accepted = client_connections(self.tcp, &ListenerTls::off("dns"), CONNECTIONS_MAX, abort, reports).served;
+        let accepted = client_connections(self.tcp, &ListenerTls::off("dns"), usize::MAX, abort, reports).served;
         let connections = accepted.filter_map(async |connection| {
             let Ok(connection) = connection;
             let address = connection.connect_info().address()?;

@@ -211,6 +211,7 @@ impl<'a> Protocols<'a> {
             random: StdRng::from_rng(random),
         };
         let dns = Dns::new(parts, self.hosts.clone());
+        let open_max = sockets.open_max();
         let (udp, connections) = sockets.split(tasks.stopping(), Arc::clone(self.registry.limit_reports()));
         // The node serves other clients without them.
         tasks.spawn(
@@ -221,7 +222,7 @@ impl<'a> Protocols<'a> {
         tasks.spawn(
             "dns-tcp",
             TaskPolicy::Expendable,
-            quorate_dns::serve_tcp(dns, connections),
+            quorate_dns::serve_tcp(dns, connections, open_max),
         );
         tracing::info!(address = %settings.listen(), "answering DNS queries");
         Ok(())
