@@ -130,11 +130,14 @@ impl RosterKeeper {
     /// Never returns. The wait after a restart covers only the short backoff of a client that was just refused, so
     /// missing clients are stored sooner than other changes.
     async fn keep_stored(&self) {
+        let mut was_current = true;
         loop {
-            let (len, _) = self.store().await;
+            let (len, is_current) = self.store().await;
             let due_at = Instant::now() + READ_INTERVAL + write_time(len, WRITE_RATE);
             sleep(READ_INTERVAL + write_time(len, URGENT_WRITE_RATE)).await;
-            while Instant::now() < due_at && !self.rosters.has_new_missing() {
+            // The content that a write has failed to store may have missing clients too.
+            let is_first_failure = mem::replace(&mut was_current, is_current) && !is_current;
+            while !is_first_failure && Instant::now() < due_at && !self.rosters.has_new_missing() {
                 sleep(PAGE_PAUSE).await;
             }
         }

@@ -111,6 +111,7 @@ impl RosterCopies {
         // The files of the member cover its unknown and missing clients, and are more recent.
         for client in (copy.clients.into_values()).filter(|it| !it.is_unknown() && it.former_member.is_none()) {
             self.missing.add(member, client);
+            self.new_missing += 1;
         }
     }
 
@@ -163,6 +164,7 @@ impl RosterCopies {
             if is_removed {
                 for client in mem::take(&mut copy.clients).into_values() {
                     self.missing.add(*member, client);
+                    self.new_missing += 1;
                 }
                 self.has_changed = true;
             }
