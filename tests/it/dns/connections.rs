@@ -1,4 +1,4 @@
-//! More TCP connections than a member keeps open.
+//! TCP connections: more than a member keeps open, and pipelined queries.
 
 use quorate_tests::ProcessEnvironment;
 
@@ -34,4 +34,34 @@ async fn unused_connections_of_an_address_leave_room_for_its_queries() {
         assert_eq!(answers(&dns.send_over_tcp(&question).await), ["10.0.0.1"]);
         assert_eq!(answers(&exchange(&mut used, &question).await), ["10.0.0.1"]);
     }
+}
+
+#[tokio::test]
+#[ignore = "long: dns"]
+async fn pipelined_queries_look_up_their_host_names_together() {
+    if !resolvers::is_isolated("connections::pipelined_queries_look_up_their_host_names_together", &[]).await {
+        return;
+    }
+    let silent_server = UdpSocket::bind("127.0.0.1:53").await.unwrap();
+    let (cluster, mut queries) = (start(1, "").await, Vec::new());
+    for number in 0..8 {
+        register(
+            &cluster,
+            &format!("s{number}"),
+            "a",
+            &format!("h{number}.test"),
+            80,
+            &[],
+        )
+        .await;
+        queries.extend(framed(&query(&format!("s{number}.service.quorate."), RecordType::A)));
+    }
+    let mut connection = TcpStream::connect(DnsClient::of(&cluster, 1).0).await.unwrap();
+    connection.write_all(&queries).await.unwrap();
+    receive(&mut connection).await;
+    let (mut looked_up, mut buffer) = (BTreeSet::new(), [0; 512]);
+    while let Ok(len) = silent_server.try_recv(&mut buffer) {
+        looked_up.insert(Message::from_vec(&buffer[..len]).unwrap().queries[0].name().to_ascii());
+    }
+    assert!(looked_up.contains("h7.test."), "{looked_up:?}");
 }

@@ -6,7 +6,10 @@ use quorate_tests::{Direction, ProcessEnvironment, Proxy, TrafficMode};
 use tokio::time::{interval, sleep};
 
 use super::*;
-use crate::eureka::{self, Eureka};
+use crate::{
+    consul,
+    eureka::{self, Eureka},
+};
 
 const WEB: &str = "WeB.service.west.consul.";
 
@@ -124,13 +127,23 @@ async fn learner_that_is_behind_sends_eureka_clients_away_only_while_it_knows_a_
     wait_for(200).await;
 }
 
+async fn create_query(cluster: &Cluster, query: &serde_json::Value) {
+    let api = HttpApi::at(consul::address(cluster, 1));
+    api.send("POST", "/v1/query", query.to_string()).await.ok();
+}
+
 /// A leader with the instances `a` and `b` of `web` and `s0` to `s9`, and a learner that lacks the removals of `a`.
-/// The first proxy carries the forwarded queries.
+/// Both have the template `geo-`, and the drained service `down`. The first proxy carries the forwarded queries.
 async fn start_distant_learner() -> (Cluster, DnsClient, [Proxy; 2]) {
     let mut cluster = Cluster::empty();
     let (dns, link) = (DnsClient::of(&cluster, 2), Proxy::start(cluster.addresses(1).peer));
+    let consul = format!("--listen-consul={}", consul::address(&cluster, 1));
     cluster
-        .add(&["--bootstrap".to_owned(), format!("--advertise-peer={}", link.address())])
+        .add(&[
+            "--bootstrap".to_owned(),
+            consul,
+            format!("--advertise-peer={}", link.address()),
+        ])
         .wait_ready()
         .await;
     let services = (0..10).map(|number| format!("s{number}"));
@@ -138,6 +151,14 @@ async fn start_distant_learner() -> (Cluster, DnsClient, [Proxy; 2]) {
         register(&cluster, &service, "a", "10.0.0.1", 80, &[]).await;
         register(&cluster, &service, "b", "10.0.0.2", 80, &[]).await;
     }
+    register(&cluster, "down", "a", "10.0.0.4", 80, &[]).await;
+    HttpApi::of(cluster.member(1))
+        .send("POST", "/v1/services/down/instances/a/drain", "{}")
+        .await
+        .ok();
+    let template =
+        json!({"Name": "geo-", "Template": {"Type": "name_prefix_match"}, "Service": {"Service": "${name.suffix}"}});
+    create_query(&cluster, &template).await;
     let log = drain_beside_a_slow_learner(&mut cluster, None, &[("QUORATE_LISTEN_DNS", dns.0.to_string())]).await;
     for service in services {
         cluster.run_ok(&["deregister", &service, "--id", "a"]).await;
@@ -181,6 +202,75 @@ async fn invented_names_leave_forwarding_to_the_other_queries_of_their_address()
     };
     tokio::select! {
         () = flood => unreachable!("the flood has no end"),
+        () = asking => {}
+    }
+}
+
+/// Sends each invented name three times, from the address that connections to the member have.
+async fn repeat_invented_names(dns: DnsClient) {
+    let client = TcpStream::connect(dns.0).await.unwrap().local_addr().unwrap();
+    let socket = UdpSocket::bind((client.ip(), 0)).await.unwrap();
+    let mut ticks = interval(Duration::from_millis(4));
+    for number in 0..u64::MAX {
+        ticks.tick().await;
+        for name in [
+            format!("x{}.service.consul.", number / 3),
+            format!("geo-x{}.query.consul.", number / 3),
+            format!("x{}.s{}.service.consul.", number / 30, number % 10),
+        ] {
+            let bytes = query(&name, RecordType::A).to_vec().unwrap();
+            socket.send_to(&bytes, dns.0).await.unwrap();
+        }
+    }
+}
+
+#[tokio::test]
+#[ignore = "long: dns"]
+async fn new_names_resolve_beside_repeated_invented_names_of_their_address() {
+    let (cluster, dns, [link, _log]) = start_distant_learner().await;
+    link.set(Direction::ToClient, TrafficMode::Delayed(Duration::from_millis(500)));
+    let asking = async {
+        // The first list of names has the first services, and later lists have the further services.
+        cluster.run_ok(&["enable", "down", "--id", "a"]).await;
+        create_query(&cluster, &json!({"Name": "late", "Service": {"Service": "web"}})).await;
+        let others = [
+            ("down.service", "10.0.0.4"),
+            ("late.query", "10.0.0.2"),
+            ("geo-new3.query", "10.0.1.3"),
+        ];
+        let mut expected = others
+            .map(|(name, data)| (format!("{name}.consul."), RecordType::A, data.to_owned()))
+            .to_vec();
+        for number in 0..4 {
+            let address = format!("10.0.1.{number}");
+            register(&cluster, &format!("New{number}"), "a", &address, 80, &[]).await;
+            register(&cluster, &format!("s{number}"), "c", "10.0.0.3", 80, &["--tag", "Blue"]).await;
+            expected.extend([
+                (format!("new{number}.service.quorate."), RecordType::A, address),
+                (
+                    format!("blue.s{number}.service.consul."),
+                    RecordType::A,
+                    "10.0.0.3".to_owned(),
+                ),
+                (
+                    format!("{number}.1.0.10.in-addr.arpa."),
+                    RecordType::PTR,
+                    format!("new{number}.service.quorate."),
+                ),
+            ]);
+            sleep(Duration::from_secs(1)).await;
+        }
+        // The first round needs slots. The second round shows the results, also if they took longer than a client waits.
+        for is_second in [false, true] {
+            sleep(Duration::from_secs(4)).await;
+            for (name, kind, data) in &expected {
+                let found = answers(&dns.send_over_tcp(&query(name, *kind)).await).concat();
+                assert!(!is_second || found.eq_ignore_ascii_case(data), "{found:?} for {name}");
+            }
+        }
+    };
+    tokio::select! {
+        () = repeat_invented_names(dns) => unreachable!("the flood has no end"),
         () = asking => {}
     }
 }

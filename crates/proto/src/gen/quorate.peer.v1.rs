@@ -5425,6 +5425,29 @@ pub struct AnswerDnsResponse {
     #[prost(fixed64, tag = "3")]
     pub fingerprint: u64,
 }
+/// See `Dns.ListNames`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListDnsNamesRequest {
+    /// The sender has the names up to this revision.
+    #[prost(uint64, tag = "1")]
+    pub after_revision: u64,
+    /// As in `AnswerDnsRequest`.
+    #[prost(uint64, optional, tag = "2")]
+    pub token_id: ::core::option::Option<u64>,
+    /// As in `AnswerDnsRequest`.
+    #[prost(bool, tag = "3")]
+    pub is_administrator: bool,
+}
+/// See `Dns.ListNames`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListDnsNamesResponse {
+    /// The hashes of at most 8,192 names, which the teams share equally.
+    #[prost(fixed32, repeated, tag = "1")]
+    pub hashes: ::prost::alloc::vec::Vec<u32>,
+    /// The revision of this member.
+    #[prost(uint64, tag = "2")]
+    pub revision: u64,
+}
 /// Generated client implementations.
 pub mod dns_client {
     #![allow(
@@ -5531,6 +5554,31 @@ pub mod dns_client {
                 .insert(GrpcMethod::new("quorate.peer.v1.Dns", "Answer"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists the names that may be newer than a revision. Fails unless this member is ready.
+        pub async fn list_names(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListDnsNamesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListDnsNamesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.peer.v1.Dns/ListNames",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.peer.v1.Dns", "ListNames"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -5552,6 +5600,14 @@ pub mod dns_server {
             request: tonic::Request<super::AnswerDnsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::AnswerDnsResponse>,
+            tonic::Status,
+        >;
+        /// Lists the names that may be newer than a revision. Fails unless this member is ready.
+        async fn list_names(
+            &self,
+            request: tonic::Request<super::ListDnsNamesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListDnsNamesResponse>,
             tonic::Status,
         >;
     }
@@ -5660,6 +5716,49 @@ pub mod dns_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AnswerSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.peer.v1.Dns/ListNames" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListNamesSvc<T: Dns>(pub Arc<T>);
+                    impl<T: Dns> tonic::server::UnaryService<super::ListDnsNamesRequest>
+                    for ListNamesSvc<T> {
+                        type Response = super::ListDnsNamesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListDnsNamesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Dns>::list_names(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListNamesSvc(inner);
                         let codec = crate::codec::MessageCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

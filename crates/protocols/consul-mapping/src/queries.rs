@@ -113,6 +113,11 @@ impl Query {
         Some(ServiceKey { namespace, service })
     }
 
+    /// The tags that an instance must have.
+    pub fn required_tags(&self) -> impl Iterator<Item = &String> {
+        self.tags.iter().filter(|tag| !tag.starts_with('!'))
+    }
+
     /// The datacenters for a failover, in order.
     pub fn datacenters(&self) -> &[String] {
         &self.datacenters
@@ -126,7 +131,7 @@ impl Query {
     /// Whether it selects the members, as the servers of Consul.
     pub fn selects_members(&self) -> bool {
         self.service.eq_ignore_ascii_case(MEMBERS_SERVICE)
-            && self.tags.iter().all(|tag| tag.starts_with('!'))
+            && self.required_tags().next().is_none()
             && self.service_meta.is_empty()
             && self.node_meta.is_empty()
     }

@@ -3,13 +3,15 @@
 //! A slow link may be the reason why this member is behind, so the responses have to leave room for the log.
 
 mod exchange;
+mod existing_names;
 mod groups;
 mod peer_choice;
+mod wanted;
 
 use std::{
     net::SocketAddr,
     sync::{
-        Arc, LazyLock,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -17,7 +19,7 @@ use std::{
 
 use futures::{FutureExt as _, future::join};
 use quorate_gateway::{Call, ResponseCache};
-use quorate_registry::{CallerRegistry, DnsQuery, DnsResponse, Sender, TaskPolicy, Tasks};
+use quorate_registry::{CallerRegistry, DnsNames, DnsQuery, DnsResponse, Sender, TaskPolicy, Tasks};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::{
@@ -27,14 +29,17 @@ use super::{
     server::CONCURRENT_QUERIES,
 };
 use exchange::Exchange;
-use groups::{GroupLimit, Groups, Permit, hash};
+use existing_names::ExistingNames;
+use groups::{GroupLimit, Groups, Permit};
 use peer_choice::PeerChoice;
+
+pub(crate) use wanted::Wanted;
 
 /// How long a client waits for the other member. The least patient clients give up after a second.
 pub(crate) const WAIT_MAX: Duration = Duration::from_millis(800);
 
 /// The timeout of a forwarded query. A response that is too late for its client serves the next client.
-const TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The queries that wait. Further queries get the newest answer at once, so that no query is dropped for lack of room.
 const WAITING_MAX: usize = CONCURRENT_QUERIES / 2;
@@ -53,6 +58,12 @@ const LONG_QUEUED_MAX: usize = 256;
 
 /// The interval at which a query checks for a free slot.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The new names in a list: 32 KiB, half of the longest response to a query.
+pub(crate) const LIST_LEN_MAX: usize = 8_192;
+
+/// The shortest pause between two lists of new names. Each list makes the other member visit all instances.
+const LIST_PAUSE: Duration = Duration::from_millis(500);
 
 /// The memory of each cache: about 30,000 short responses.
 const CACHE_LEN_MAX: usize = 32 << 20;
@@ -75,8 +86,8 @@ pub(crate) struct Forwarder {
     exchanges: ResponseCache<Question, Option<Sender>, Exchange>,
     /// The exchanges with a changed answer, which a flood of invented names would push out of `exchanges`.
     changed: ResponseCache<Question, Option<Sender>, Exchange>,
-    /// The hashes of the last 65,536 questions, in about 5 MiB.
-    asked: ResponseCache<u64, (), ()>,
+    names: ExistingNames,
+    list_slot: Arc<tokio::sync::Mutex<()>>,
     /// The highest revision of all responses; 0 before the first response.
     highest_revision: AtomicU64,
     peer: PeerChoice,
@@ -95,7 +106,8 @@ impl Forwarder {
             long_slot: tokio::sync::Mutex::default(),
             exchanges: ResponseCache::new(CACHE_LEN_MAX),
             changed: ResponseCache::new(CACHE_LEN_MAX),
-            asked: ResponseCache::new(CACHE_LEN_MAX),
+            names: ExistingNames::default(),
+            list_slot: Arc::default(),
             highest_revision: AtomicU64::new(0),
             peer: PeerChoice::default(),
         }
@@ -118,6 +130,7 @@ impl Forwarder {
         request: &Request<'_>,
         client: SocketAddr,
         own_answer: &Answer,
+        wanted: impl Fn() -> Wanted,
         deadline: Instant,
     ) -> Option<DnsResponse> {
         let (registry, question) = (
@@ -126,10 +139,29 @@ impl Forwarder {
         );
         let (sender, own) = (registry.identity_for_peers(), own_answer.fingerprint());
         let known = || self.known(&question, sender);
-        let groups = LazyLock::new(|| self.classify(call, &question, own_answer));
+        let mut classified: Option<(usize, Groups)> = None;
+        let mut acquire = |limit: &GroupLimit| {
+            let count = self.names.count();
+            classified.take_if(|(earlier_count, _)| *earlier_count != count);
+            let (_, groups) = *classified.get_or_insert_with(|| {
+                let (forwarded, kind) = (known().and_then(|it| it.newest()), request.query.query_type());
+                let find = || self.names.find(&wanted());
+                (count, Groups::new(call, kind, own_answer, forwarded.as_ref(), find))
+            });
+            let permit = limit.acquire(groups);
+            if permit.is_none() && groups.is_unknown {
+                self.update_names(registry);
+            }
+            permit
+        };
+        if registry.is_ready() || self.peer.current(|| registry.peers_with_quorum()).is_none() {
+            return known()?.newest();
+        }
+        let is_current = known().is_some_and(|exchange| exchange.is_current(own));
+        let waiting = if is_current { None } else { acquire(&self.waiting) };
         let forwarding = async {
             while known().is_none_or(|exchange| exchange.is_due(own)) {
-                let Some(slot) = self.short_slots.acquire(*groups) else {
+                let Some(slot) = acquire(&self.short_slots) else {
                     sleep(CHECK_INTERVAL).await;
                     continue;
                 };
@@ -147,8 +179,8 @@ impl Forwarder {
                         accepts_long: false,
                     };
                     // Stored only now, so that a flood of questions fills the cache no faster than the link allows.
-                    self.store(&query, &exchange, *groups);
-                    let task = Arc::clone(self).forward(registry.clone(), query, exchange, *groups, slot);
+                    self.store(&query, &exchange, slot.groups());
+                    let task = Arc::clone(self).forward(registry.clone(), query, exchange, slot);
                     self.tasks.spawn("dns-forward", TaskPolicy::Expendable, task);
                 }
                 break;
@@ -157,15 +189,11 @@ impl Forwarder {
                 exchange.wait(WAIT_MAX).await;
             }
         };
-        if !registry.is_ready() && self.peer.current(|| registry.peers_with_quorum()).is_some() {
-            if known().is_none_or(|exchange| !exchange.is_current(own))
-                && let Some(_waiting) = self.waiting.acquire(*groups)
-            {
-                let _is_in_time = timeout_at(deadline, forwarding).await;
-            } else {
-                // Only starts the query, for later clients.
-                forwarding.now_or_never();
-            }
+        if waiting.is_some() {
+            let _is_in_time = timeout_at(deadline, forwarding).await;
+        } else {
+            // Only starts the query, for later clients.
+            forwarding.now_or_never();
         }
         known()?.newest()
     }
@@ -177,32 +205,54 @@ impl Forwarder {
             .find_map(|it| it.get(question, |version| *version == sender))
     }
 
-    fn classify(&self, call: &Call, question: &Question, own: &Answer) -> Groups {
-        let (registry, key) = (call.registry(), hash(question));
-        let forwarded = self
-            .known(question, registry.identity_for_peers())
-            .and_then(|it| it.newest());
-        let is_repeated = self.asked.get(&key, |()| true).is_some();
-        self.asked.insert(key, (), (), 0);
-        let team_of = |service: &_| registry.catalog().ok()?.team_of(service);
-        Groups::new(
-            call.caller(),
-            own,
-            forwarded.map(|it| it.fingerprint),
-            is_repeated,
-            team_of,
-        )
+    /// Starts a request for new names if that is due.
+    fn update_names(self: &Arc<Self>, registry: &CallerRegistry) {
+        let Ok(slot) = Arc::clone(&self.list_slot).try_lock_owned() else {
+            return;
+        };
+        let (this, registry) = (Arc::clone(self), registry.clone());
+        self.tasks.spawn("dns-names", TaskPolicy::Expendable, async move {
+            let pause = this.fetch_names(&registry).await.unwrap_or_default();
+            sleep(pause.max(LIST_PAUSE)).await;
+            drop(slot);
+        });
+    }
+
+    /// Returns the pause of its slot.
+    async fn fetch_names(&self, registry: &CallerRegistry) -> Option<Duration> {
+        let (own, peer) = (
+            registry.catalog().ok()?,
+            self.peer.current(|| registry.peers_with_quorum())?,
+        );
+        let (position, sent_at) = (self.names.position(&own), Instant::now());
+        let revision = position.unwrap_or(own.revision());
+        let names = timeout(TIMEOUT, registry.list_dns_names(peer, revision)).await;
+        let names = names.unwrap_or_else(|elapsed| Err(elapsed.to_string()));
+        let (duration, has_failed) = (sent_at.elapsed(), names.is_err());
+        let names = names.unwrap_or_else(|problem| {
+            tracing::debug!(%peer, problem, "a request for new DNS names has failed");
+            DnsNames {
+                hashes: Vec::new(),
+                revision,
+            }
+        });
+        // The duration of a short list is mostly the latency of the link.
+        let factor = if names.hashes.len() > LIST_LEN_MAX / 2 {
+            PAUSE_FACTOR
+        } else {
+            1
+        };
+        match position {
+            Some(_) => self.names.add(&names),
+            None if has_failed && self.names.count() > 0 => {}
+            None => self.names.replace(own, names).await,
+        }
+        Some(duration * factor)
     }
 
     /// Asks for a short response, and then for a long response if necessary.
-    async fn forward(
-        self: Arc<Self>,
-        registry: CallerRegistry,
-        query: DnsQuery,
-        exchange: Exchange,
-        groups: Groups,
-        slot: Permit,
-    ) {
+    async fn forward(self: Arc<Self>, registry: CallerRegistry, query: DnsQuery, exchange: Exchange, slot: Permit) {
+        let groups = slot.groups();
         let (response, pause) = self.send(&registry, query.clone()).await;
         let is_too_long =
             |it: &DnsResponse| it.message.is_empty() && !query.known_fingerprints.contains(&it.fingerprint);

@@ -266,6 +266,10 @@ impl Hosts {
         }
     }
 
+    pub(crate) fn has_waiting_queries(&self) -> bool {
+        self.waiting.available_permits() < WAITING_MAX
+    }
+
     /// Waits briefly for the pending lookups of names without a usable result.
     pub(crate) async fn wait(&self, wanted: &[String]) {
         let Ok(_place) = self.waiting.try_acquire() else {

@@ -8,7 +8,7 @@ use std::{
 };
 
 use quorate_consul_mapping::{attributes::Attributes, tags};
-use quorate_model::{Revision, ServiceKey, prepared_query::StoredQuery};
+use quorate_model::{ResolvedInstance, Revision, ServiceKey, prepared_query::StoredQuery};
 use quorate_registry::{ReadableCatalog, domain_name::Selection};
 
 use super::name::Subject;
@@ -37,7 +37,20 @@ fn hash(label: &str) -> u64 {
     hasher.finish()
 }
 
-fn wanted_labels(selection: &Selection) -> impl Iterator<Item = &str> {
+/// The tags, the version, the zone, the protocols and the origin of an instance.
+pub(crate) fn labels_of(instance: &ResolvedInstance) -> Vec<String> {
+    let spec = instance.spec();
+    let protocols = spec.endpoints().iter().filter_map(|it| it.protocol.as_ref());
+    let mut texts = tags::registered(spec, Attributes::of(instance).as_ref());
+    texts.extend(spec.tags().iter().map(ToString::to_string));
+    texts.extend(protocols.map(ToString::to_string));
+    texts.extend(instance.instance.version().map(ToString::to_string));
+    texts.extend(spec.locality().zone.as_ref().map(ToString::to_string));
+    texts.extend(instance.origin().map(|it| it.name.as_str().to_owned()));
+    texts
+}
+
+pub(crate) fn wanted_labels(selection: &Selection) -> impl Iterator<Item = &str> {
     let single = [&selection.version, &selection.zone, &selection.protocol];
     single.into_iter().flatten().chain(&selection.tags).map(String::as_str)
 }
@@ -57,15 +70,7 @@ impl Labels {
     pub(crate) fn read(catalog: &ReadableCatalog, services: &[ServiceKey]) -> Self {
         let mut labels = HashSet::new();
         for instance in services.iter().flat_map(|key| catalog.instances(key)) {
-            let spec = instance.spec();
-            let protocols = spec.endpoints().iter().filter_map(|it| it.protocol.as_ref());
-            let mut texts = tags::registered(spec, Attributes::of(&instance).as_ref());
-            texts.extend(spec.tags().iter().map(ToString::to_string));
-            texts.extend(protocols.map(ToString::to_string));
-            texts.extend(instance.instance.version().map(ToString::to_string));
-            texts.extend(spec.locality().zone.as_ref().map(ToString::to_string));
-            texts.extend(instance.origin().map(|it| it.name.as_str().to_owned()));
-            labels.extend(texts.iter().map(|text| hash(text)));
+            labels.extend(labels_of(&instance).iter().map(|text| hash(text)));
             if labels.len() >= LABELS_MAX {
                 break;
             }

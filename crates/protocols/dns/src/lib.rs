@@ -9,6 +9,7 @@ mod hosts;
 mod labels;
 mod message;
 mod name;
+mod name_list;
 mod peers;
 mod read_queues;
 mod reader;

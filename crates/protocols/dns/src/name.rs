@@ -7,13 +7,14 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use hickory_proto::rr::Name;
 use quorate_consul_mapping::names;
 use quorate_model::{Address, AddressKind, OriginName};
 use quorate_registry::domain_name::{ATTRIBUTES, Selection, with_underscores};
 
 /// The longest label, and the longest encoded name (RFC 1035).
 const LABEL_LEN_MAX: u8 = 63;
-const NAME_LEN_MAX: usize = 255;
+pub(crate) const NAME_LEN_MAX: usize = 255;
 
 /// The domains of this member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -104,6 +105,24 @@ pub(crate) fn parse(name: &str, datacenter: &str) -> Option<(Domain, Subject)> {
         (subject, _) => subject,
     };
     Some((domain, subject))
+}
+
+/// The same for the name in a question.
+pub(crate) fn parse_labels(name: &Name, datacenter: &str) -> Option<(Domain, Subject)> {
+    let labels: Vec<_> = name.iter().map(String::from_utf8_lossy).collect();
+    // A dot within the last label does not begin one of our domains.
+    let is_plain = labels.last().is_some_and(|last| !last.contains('.'));
+    parse(&labels.join(".").to_ascii_lowercase(), datacenter).filter(|_| is_plain)
+}
+
+/// The address in a name such as `1.0.0.10.in-addr.arpa`.
+pub(crate) fn reverse_address(name: &Name) -> Option<IpAddr> {
+    // Checked first, because the parser allocates an error for each other name.
+    name.iter()
+        .next_back()
+        .filter(|last| last.eq_ignore_ascii_case(b"arpa"))?;
+    let network = name.parse_arpa_name().ok()?;
+    (network.prefix_len() == network.max_prefix_len()).then(|| network.addr())
 }
 
 /// The subject of labels that end with an origin.

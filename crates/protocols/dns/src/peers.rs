@@ -1,20 +1,32 @@
 //! Answers the queries that other members forward, with the settings of those members.
 
-use std::{collections::VecDeque, panic::AssertUnwindSafe, sync::Arc};
+use std::{
+    collections::VecDeque,
+    net::{Ipv4Addr, SocketAddr},
+    panic::AssertUnwindSafe,
+    sync::Arc,
+};
 
 use futures::{FutureExt as _, StreamExt as _, stream};
-use quorate_gateway::Gateway;
-use quorate_registry::{DnsQueries, Tasks};
+use quorate_gateway::{ClientConnection, Credentials, Gateway};
+use quorate_model::Revision;
+use quorate_registry::{DnsNames, DnsQueries, DnsRequest, Sender, Tasks};
 use rand::{SeedableRng as _, rngs::StdRng};
+use tokio::sync::oneshot;
 
-use super::{Hosts, Parts, Resolver, TimesToLive, server::CONCURRENT_QUERIES};
+use super::{
+    Hosts, Parts, QUERY, Resolver, TimesToLive,
+    forwarder::{LIST_LEN_MAX, TIMEOUT},
+    name_list,
+    server::CONCURRENT_QUERIES,
+};
 
 /// Each combination of settings has a resolver with its own caches. Usually, all members have the same settings.
 const RESOLVERS_MAX: usize = 4;
 
 /// Answers the queries of other members. Needs no DNS port.
 pub async fn serve_peers(mut queries: DnsQueries, gateway: Gateway, tasks: Tasks, hosts: Hosts, mut random: StdRng) {
-    let mut resolvers = VecDeque::<Arc<Resolver>>::new();
+    let (mut resolvers, gateway) = (VecDeque::<Arc<Resolver>>::new(), &gateway);
     let mut resolver_with = move |ttl: TimesToLive, datacenter: &str| {
         if let Some(resolver) = resolvers.iter().find(|it| it.has_settings(ttl, datacenter)) {
             return Arc::clone(resolver);
@@ -32,15 +44,38 @@ pub async fn serve_peers(mut queries: DnsQueries, gateway: Gateway, tasks: Tasks
         resolver
     };
     let queries = stream::poll_fn(move |context| queries.poll_recv(context));
-    let served = queries.for_each_concurrent(CONCURRENT_QUERIES, move |(query, sender)| {
-        let (positive, negative) = (query.ttl, query.negative_ttl);
-        let resolver = resolver_with(TimesToLive { positive, negative }, &query.datacenter);
-        async move {
-            // All queries share one task, which a fault in one of them must not end.
-            if let Ok(Some(response)) = AssertUnwindSafe(resolver.respond_to_peer(&query)).catch_unwind().await {
-                drop(sender.send(response));
-            }
+    let served = queries.for_each_concurrent(CONCURRENT_QUERIES, move |request| match request {
+        DnsRequest::Answer(query, reply) => {
+            let (positive, negative) = (query.ttl, query.negative_ttl);
+            let resolver = resolver_with(TimesToLive { positive, negative }, &query.datacenter);
+            respond(reply, async move { resolver.respond_to_peer(&query).await }).boxed()
         }
+        DnsRequest::ListNames(after, sender, reply) => respond(reply, list_names(gateway, after, sender)).boxed(),
     });
     served.await;
+}
+
+async fn respond<T>(reply: oneshot::Sender<T>, responding: impl Future<Output = Option<T>>) {
+    // All requests share one task, which a fault in one of them must not end.
+    if let Ok(Some(response)) = AssertUnwindSafe(responding).catch_unwind().await {
+        drop(reply.send(response));
+    }
+}
+
+async fn list_names(gateway: &Gateway, after: Revision, sender: Option<Sender>) -> Option<DnsNames> {
+    // All members count as one caller, which does not wait behind the queries of any client.
+    let connection = ClientConnection::from(SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)));
+    let admitted = gateway
+        .admit(QUERY, Credentials::forwarded(&connection, sender), Some(TIMEOUT))
+        .await;
+    let call = admitted.ok().filter(|call| call.registry().is_ready())?;
+    let listing = async {
+        let (worker, catalog) = (call.worker().await?, call.registry().catalog()?);
+        let work = move || DnsNames {
+            hashes: name_list::list(&catalog, after, LIST_LEN_MAX),
+            revision: catalog.revision(),
+        };
+        worker.run(work).await
+    };
+    call.run(listing).await.ok()
 }

@@ -9,7 +9,7 @@ use std::{
 
 use hickory_proto::{
     op::ResponseCode,
-    rr::{DNSClass, Name, RecordType},
+    rr::{DNSClass, RecordType},
 };
 use quorate_consul_mapping::{attributes, queries};
 use quorate_gateway::{
@@ -26,11 +26,11 @@ use tokio::{sync::OwnedMutexGuard, time::Instant};
 use super::{
     Parts, TimesToLive,
     directory::{Directory, NodeName},
-    forwarder::{Forwarder, SHORT_LEN_MAX, WAIT_MAX},
+    forwarder::{Forwarder, SHORT_LEN_MAX, WAIT_MAX, Wanted},
     hosts::Hosts,
     labels::{Labels, ReadKind},
     message::{Answer, Request, Transport},
-    name::{self, Domain, Subject},
+    name::{self, Domain, Subject, reverse_address},
     read_queues::{ReadQueues, has_backlog},
     reader::{self, Endpoint, LONG_BUDGET, Reader, ResolvedQuery, SHORT_BUDGET, Sources},
     records::{self, Records},
@@ -146,6 +146,11 @@ impl Resolver {
         self.forwarder.has_waiting_queries()
     }
 
+    /// Whether any query waits for the lookup of a host name.
+    pub(crate) fn waits_for_hosts(&self) -> bool {
+        self.hosts.has_waiting_queries()
+    }
+
     /// A random number for the order of answers.
     fn draw(&self) -> usize {
         self.random().next_u32() as usize
@@ -185,7 +190,8 @@ impl Resolver {
     ) -> Result<Vec<u8>, Error> {
         let first_revision = call.registry().revision();
         let mut own = self.answer(call, request).await?;
-        let other = self.forwarder.ask(call, request, source, &own, deadline).await;
+        let wanted = || Wanted::of(request.query.name(), &self.datacenter, call.registry(), &self.templates);
+        let other = self.forwarder.ask(call, request, source, &own, wanted, deadline).await;
         // A barrier may have passed this member meanwhile.
         let revision = call.registry().revision();
         if revision != first_revision {
@@ -258,10 +264,7 @@ impl Resolver {
         if let Some(address) = reverse_address(query.name()) {
             return self.reverse_answer(call, kind, address).await;
         }
-        let labels: Vec<_> = query.name().iter().map(String::from_utf8_lossy).collect();
-        // A dot within the last label does not begin one of our domains.
-        let is_plain = labels.last().is_some_and(|last| !last.contains('.'));
-        let parsed = name::parse(&labels.join(".").to_ascii_lowercase(), &self.datacenter).filter(|_| is_plain);
+        let parsed = name::parse_labels(query.name(), &self.datacenter);
         let (domain, subject) = parsed.ok_or_else(|| Error::new(Reason::RouteNotFound, "the name is in no domain"))?;
         let question = Question {
             key: request.key(),
@@ -658,16 +661,6 @@ fn permission(catalog: &ReadableCatalog, domain: Domain, selection: &Selection) 
 /// Whether a question of this kind asks for addresses, or for the alias that replaces them.
 fn asks_for_hosts(kind: RecordType) -> bool {
     [RecordType::A, RecordType::AAAA, RecordType::CNAME, RecordType::ANY].contains(&kind)
-}
-
-/// The address in a name such as `1.0.0.10.in-addr.arpa`.
-fn reverse_address(name: &Name) -> Option<IpAddr> {
-    // Checked first, because the parser allocates an error for each other name.
-    name.iter()
-        .next_back()
-        .filter(|last| last.eq_ignore_ascii_case(b"arpa"))?;
-    let network = name.parse_arpa_name().ok()?;
-    (network.prefix_len() == network.max_prefix_len()).then(|| network.addr())
 }
 
 /// The encoded name of a service; none if it is not valid in DNS.

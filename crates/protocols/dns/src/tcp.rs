@@ -19,7 +19,7 @@ use quorate_registry::{CallerKey, CallerLimit, Shares};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader},
     task::{coop::unconstrained, yield_now},
-    time::{Instant, sleep, timeout},
+    time::{Instant, sleep, timeout, timeout_at},
 };
 
 use super::{Dns, QUERY_LEN_MAX, forwarder::WAIT_MAX, message::Transport};
@@ -32,6 +32,9 @@ const ACCEPT_BATCH_LEN: usize = 16;
 /// The pause of the listener at the limit, for clients that reopen each closed connection at once. There is no pause
 /// while connections wait: a full backlog would delay the connections of all addresses by seconds.
 const EVICTION_PAUSE: Duration = Duration::from_millis(1);
+
+/// The wait for a host name after which the later queries of a connection start their lookups. Most lookups end sooner.
+const SLOW_LOOKUP_TIME: Duration = Duration::from_millis(20);
 
 /// The time without a query after which a connection is closed, and the time for sending a response.
 const IDLE_MAX: Duration = Duration::from_secs(10);
@@ -130,7 +133,7 @@ impl TcpServer {
             let mut batch: Option<Batch> = None;
             while let Ok(Some(query)) = timeout(IDLE_MAX, read_query(&mut connection)).await {
                 let deadline = || Instant::now() + self.wait_max(caller);
-                let mut current = Batch::advance(batch, connection.buffer(), deadline);
+                let mut current = Batch::advance(batch, &query, connection.buffer(), deadline);
                 entry.set_busy(true);
                 let Some(response) = self.respond_in(&mut current, &query, connection.buffer(), source).await else {
                     return;
@@ -160,20 +163,30 @@ impl TcpServer {
         }
     }
 
-    /// While a query waits for another member, the later queries of its batch are forwarded too. Their responses are
-    /// computed again in their turns, so that a connection holds only one response.
+    /// While a query waits for another member or a host name, the later queries of its batch start too. Their responses
+    /// are computed again in their turns, so that a connection holds only one response.
     async fn respond_in(&self, batch: &mut Batch, query: &[u8], later: &[u8], source: SocketAddr) -> Option<Vec<u8>> {
         let mut responding = self.respond(query, source, batch.deadline);
         if let Poll::Ready(response) = poll!(&mut responding) {
             return response;
         }
-        if !self.dns.0.has_waiting_queries() || mem::replace(&mut batch.is_forwarded, true) {
+        let is_forwarding = self.dns.0.has_waiting_queries();
+        if !is_forwarding && let Ok(response) = timeout(SLOW_LOOKUP_TIME, &mut responding).await {
+            return response;
+        }
+        if !(is_forwarding || self.dns.0.waits_for_hosts()) || mem::replace(&mut batch.has_started_all, true) {
             return responding.await;
         }
-        let forwarding: Vec<_> = messages(later)
+        let starting: Vec<_> = messages(later)
             .map(|it| self.respond(it, source, batch.deadline).map(drop))
             .collect();
-        join(responding, join_all(forwarding)).await.0
+        // Forwarded queries have to wait for slots, while lookups continue without their queries.
+        let end = if is_forwarding {
+            batch.deadline
+        } else {
+            Instant::now() + SLOW_LOOKUP_TIME
+        };
+        join(responding, timeout_at(end, join_all(starting))).await.0
     }
 
     #[boxed]

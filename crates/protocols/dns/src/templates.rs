@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use quorate_consul_mapping::queries::{CompiledTemplate, Query};
+use quorate_consul_mapping::queries::{CompiledTemplate, Query, has_regexp};
 use quorate_gateway::ResponseCache;
 use quorate_model::{
     Revision,
@@ -29,6 +29,15 @@ impl Templates {
 
     pub(crate) fn get(&self, stored: &StoredQuery) -> Option<Arc<CompiledTemplate>> {
         self.0.get(&stored.id, |at| *at == stored.modify_revision).flatten()
+    }
+
+    /// Fills in a query, unless that needs a worker.
+    pub(crate) fn resolve_cheaply(&self, stored: &StoredQuery, name: &str) -> Option<Query> {
+        match self.get(stored) {
+            Some(template) => template.resolve(name).ok(),
+            None if has_regexp(stored) => None,
+            None => Query::resolve(stored, name).ok(),
+        }
     }
 
     /// Fills in a template, and caches it. Needs a worker.

@@ -56,8 +56,26 @@ pub struct DnsResponse {
     pub fingerprint: u64,
 }
 
-/// The queries of other members, each with the channel for its response.
-pub type DnsQueries = mpsc::Receiver<(DnsQuery, oneshot::Sender<DnsResponse>)>;
+/// The names that may be newer than a revision.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DnsNames {
+    /// The hashes of the names.
+    pub hashes: Vec<u32>,
+    /// The revision of the member that has listed the names.
+    pub revision: Revision,
+}
+
+/// A request of another member, with the channel for its response.
+#[derive(Debug)]
+pub enum DnsRequest {
+    /// A forwarded query.
+    Answer(DnsQuery, oneshot::Sender<DnsResponse>),
+    /// Asks for the names after a revision that a caller may read.
+    ListNames(Revision, Option<Sender>, oneshot::Sender<DnsNames>),
+}
+
+/// The requests of other members.
+pub type DnsQueries = mpsc::Receiver<DnsRequest>;
 
 impl Consensus {
     /// Asks `member` to answer a query. The caller limits the time.
@@ -80,6 +98,29 @@ impl Consensus {
             fingerprint: response.fingerprint,
         })
     }
+
+    /// Asks `member` for the names after a revision. The caller limits the time.
+    #[boxed]
+    pub async fn list_dns_names(
+        &self,
+        member: MemberId,
+        after: Revision,
+        sender: Option<Sender>,
+    ) -> Result<DnsNames, String> {
+        let target = self.member(member).ok_or("it is no longer a member")?;
+        let connection = (self.peer_channels()).identified(member.get(), ChannelPurpose::LongDns, &target.info);
+        let request = pb::ListDnsNamesRequest {
+            after_revision: after.get(),
+            token_id: token_id(sender),
+            is_administrator: sender == Some(Sender::Administrator),
+        };
+        let response = pb::dns_client::DnsClient::new(connection).list_names(request).await;
+        let response = response.map_err(|status| channel::describe(&status))?.into_inner();
+        Ok(DnsNames {
+            hashes: response.hashes,
+            revision: Revision::new(response.revision),
+        })
+    }
 }
 
 /// Adds the gRPC service `Dns` to the services for peers.
@@ -90,22 +131,59 @@ pub fn with_dns_service(routes: Routes, consensus: &Consensus) -> (Routes, DnsQu
     (routes.add_service(InterceptedService::new(dns, check)), queries)
 }
 
-struct DnsService(mpsc::Sender<(DnsQuery, oneshot::Sender<DnsResponse>)>);
+struct DnsService(mpsc::Sender<DnsRequest>);
+
+impl DnsService {
+    async fn ask_front_end<T>(&self, request: impl FnOnce(oneshot::Sender<T>) -> DnsRequest) -> Result<T, Status> {
+        let busy = || Status::unavailable("the member is busy or stopping");
+        let (reply, response) = oneshot::channel();
+        self.0.try_send(request(reply)).map_err(|_| busy())?;
+        response.await.map_err(|_| busy())
+    }
+}
 
 #[tonic::async_trait]
 impl pb::dns_server::Dns for DnsService {
     async fn answer(&self, request: Request<pb::AnswerDnsRequest>) -> Result<Response<pb::AnswerDnsResponse>, Status> {
-        let busy = || Status::unavailable("the member is busy or stopping");
-        let (sender, response) = oneshot::channel();
         let query = query_from_wire(request.into_inner())?;
-        self.0.try_send((query, sender)).map_err(|_| busy())?;
-        let response = response.await.map_err(|_| busy())?;
+        let response = self.ask_front_end(|reply| DnsRequest::Answer(query, reply)).await?;
         Ok(Response::new(pb::AnswerDnsResponse {
             message: response.message,
             revision: response.revision.get(),
             fingerprint: response.fingerprint,
         }))
     }
+
+    async fn list_names(
+        &self,
+        request: Request<pb::ListDnsNamesRequest>,
+    ) -> Result<Response<pb::ListDnsNamesResponse>, Status> {
+        let request = request.into_inner();
+        let sender = sender_from_wire(request.token_id, request.is_administrator)?;
+        let after = Revision::new(request.after_revision);
+        let names = self
+            .ask_front_end(|reply| DnsRequest::ListNames(after, sender, reply))
+            .await?;
+        Ok(Response::new(pb::ListDnsNamesResponse {
+            hashes: names.hashes,
+            revision: names.revision.get(),
+        }))
+    }
+}
+
+fn token_id(sender: Option<Sender>) -> Option<u64> {
+    match sender? {
+        Sender::Token(id) => Some(id.get()),
+        Sender::Administrator => None,
+    }
+}
+
+fn sender_from_wire(token_id: Option<u64>, is_administrator: bool) -> Result<Option<Sender>, Malformed> {
+    let token = token_id.map(TokenId::try_from).transpose();
+    let token = token.map_err(|_| Malformed::new("the id of the token is invalid"))?;
+    Ok(token
+        .map(Sender::Token)
+        .or(is_administrator.then_some(Sender::Administrator)))
 }
 
 fn query_to_wire(query: DnsQuery) -> pb::AnswerDnsRequest {
@@ -113,10 +191,7 @@ fn query_to_wire(query: DnsQuery) -> pb::AnswerDnsRequest {
         message: query.message,
         is_tcp: query.is_tcp,
         client: query.client.to_string(),
-        token_id: match query.sender {
-            Some(Sender::Token(id)) => Some(id.get()),
-            Some(Sender::Administrator) | None => None,
-        },
+        token_id: token_id(query.sender),
         is_administrator: query.sender == Some(Sender::Administrator),
         ttl: query.ttl,
         negative_ttl: query.negative_ttl,
@@ -127,14 +202,11 @@ fn query_to_wire(query: DnsQuery) -> pb::AnswerDnsRequest {
 }
 
 fn query_from_wire(request: pb::AnswerDnsRequest) -> Result<DnsQuery, Malformed> {
-    let token = request.token_id.map(TokenId::try_from).transpose();
-    let token = token.map_err(|_| Malformed::new("the id of the token is invalid"))?;
-    let administrator = request.is_administrator.then_some(Sender::Administrator);
     Ok(DnsQuery {
         message: request.message,
         is_tcp: request.is_tcp,
         client: (request.client.parse()).map_err(|_| Malformed::new("the address of the client is invalid"))?,
-        sender: token.map(Sender::Token).or(administrator),
+        sender: sender_from_wire(request.token_id, request.is_administrator)?,
         ttl: request.ttl,
         negative_ttl: request.negative_ttl,
         datacenter: request.datacenter,

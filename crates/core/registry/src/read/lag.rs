@@ -1,7 +1,7 @@
 //! Reads at a member that is behind the majority, for clients that cannot see the staleness of a response.
 
-use quorate_consensus::{DnsQuery, DnsResponse};
-use quorate_model::MemberId;
+use quorate_consensus::{DnsNames, DnsQuery, DnsResponse};
+use quorate_model::{MemberId, Revision};
 use quorate_state::Sender;
 
 use crate::{Caller, CallerRegistry, Credential, Registry, RequestSource};
@@ -25,6 +25,12 @@ impl CallerRegistry {
     /// Asks `member` to answer a DNS query. The caller limits the time.
     pub async fn forward_dns_query(&self, member: MemberId, query: DnsQuery) -> Result<DnsResponse, String> {
         self.shared.consensus.forward_dns_query(member, query).await
+    }
+
+    /// Asks `member` for the DNS names after a revision. The caller limits the time.
+    pub async fn list_dns_names(&self, member: MemberId, after: Revision) -> Result<DnsNames, String> {
+        let sender = self.identity_for_peers();
+        self.shared.consensus.list_dns_names(member, after, sender).await
     }
 }
 

@@ -110,10 +110,15 @@ impl LimitReports {
         let report = &self.by_limit[limit as usize];
         report.count.fetch_add(1, Ordering::Relaxed);
         if report.is_log_due() {
+            let exception = if limit == CallerLimit::Connections {
+                ", or for DNS its oldest connections are closed"
+            } else {
+                ""
+            };
             tracing::warn!(
                 %caller,
                 limit = limit.name(),
-                "a caller has reached its share of a limit: its further requests are refused"
+                "a caller has reached its share of a limit: its further requests are refused{exception}"
             );
         }
     }

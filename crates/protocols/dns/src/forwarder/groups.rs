@@ -9,10 +9,12 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use quorate_model::ServiceKey;
-use quorate_registry::CallerKey;
+use hickory_proto::rr::RecordType;
+use quorate_gateway::Call;
+use quorate_registry::{CallerKey, DnsResponse};
 
-use crate::message::Answer;
+use super::existing_names::Existing;
+use crate::{message::Answer, name_list::team_of};
 
 /// A group gets no more while its use reaches the free capacity, times its weight, divided by this number.
 const WEIGHT_UNIT: usize = 8;
@@ -20,16 +22,19 @@ const WEIGHT_UNIT: usize = 8;
 /// Above the sum for one team and all other classes, so that these leave room for the other teams of the address.
 const ADDRESS_WEIGHT: usize = 72;
 
+/// The same for the first permit of a class, so that several busy teams cannot exclude a further team.
+const FIRST_PERMIT_WEIGHT: usize = 2 * ADDRESS_WEIGHT;
+
 #[derive(Debug, Clone, Copy, Hash)]
 enum Class {
-    /// This member has records of a service of this team. Without roles, a namespace counts as a team.
+    /// A service of this team is new, has records, or has a changed answer.
     Team(u64),
-    /// Another member has a different answer.
-    Changed,
-    /// This member knows the service, but has no records for the question.
-    Empty,
-    /// This member has the records of a node, or the services at an address.
+    /// A service exists with the requested labels, but this member has no records. By team and kind of record.
+    Empty(u64),
+    /// A host, an origin or a prepared query exists.
     Host,
+    /// The name is unknown, but another member has a different answer.
+    Changed,
     Other,
 }
 
@@ -39,6 +44,8 @@ pub(super) struct Groups {
     /// The key and the weight of the subject, of its class, and of the address of the client.
     levels: [(u64, usize); 3],
     pub(super) has_own_records: bool,
+    /// Whether the name may be invented.
+    pub(super) is_unknown: bool,
 }
 
 /// A limit that leaves capacity for further groups.
@@ -56,37 +63,57 @@ struct Usage {
 #[derive(Debug)]
 pub(super) struct Permit(GroupLimit, Groups);
 
-pub(super) fn hash(value: impl Hash) -> u64 {
+fn hash(value: impl Hash) -> u64 {
     BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
 }
 
 // === impl Groups ===
 
 impl Groups {
-    /// `forwarded` is the fingerprint of a different answer from another member. A new service or tag looks like an
-    /// invented name, except that its question `is_repeated`.
+    /// `forwarded` is a different answer from another member.
     pub(super) fn new(
-        caller: CallerKey,
+        call: &Call,
+        kind: RecordType,
         own: &Answer,
-        forwarded: Option<u64>,
-        is_repeated: bool,
-        team_of: impl FnOnce(&ServiceKey) -> Option<u64>,
+        forwarded: Option<&DnsResponse>,
+        find: impl FnOnce() -> Option<Existing>,
     ) -> Self {
+        let forwarded = forwarded.map(|it| it.fingerprint);
         let records = own.records.as_deref();
         let has_records = records.is_some_and(|it| !it.is_empty());
-        let (class, subject) = match (records.and_then(|it| it.service.as_ref()), forwarded) {
-            (Some(key), _) if has_records => (
-                Class::Team(team_of(key).unwrap_or_else(|| hash(&key.namespace))),
-                hash(key),
-            ),
-            (_, Some(fingerprint)) => (Class::Changed, fingerprint),
-            (Some(key), None) => (Class::Empty, hash((key, is_repeated))),
+        let service = records.and_then(|it| it.service.as_ref());
+        let existing = if has_records {
+            service.cloned().map(Existing::Service)
+        } else {
+            find()
+        };
+        let (class, subject) = match (&existing, forwarded) {
+            (Some(Existing::Service(key)), _) => {
+                // Roles distinguish the letter case, which only the own catalog has.
+                let key = service
+                    .filter(|it| it.service.as_str().eq_ignore_ascii_case(key.service.as_str()))
+                    .unwrap_or(key);
+                let team = call.registry().catalog().map_or(0, |catalog| team_of(&catalog, key));
+                if has_records || forwarded.is_some() || service.is_none() {
+                    (Class::Team(team), hash(key))
+                } else {
+                    // Most clients also ask for AAAA, which stays empty, and must not hide the recovery of a service.
+                    let is_usual = [RecordType::A, RecordType::SRV].contains(&kind);
+                    (
+                        Class::Empty(hash((team, is_usual, kind == RecordType::AAAA))),
+                        hash(key),
+                    )
+                }
+            }
+            (Some(Existing::Other(name)), _) => (Class::Host, hash((name, forwarded))),
+            (None, Some(fingerprint)) => (Class::Changed, fingerprint),
             _ if has_records && records.is_some_and(|it| it.is_from_catalog) => (Class::Host, own.fingerprint()),
-            _ => (Class::Other, hash((has_records, is_repeated && !has_records))),
+            _ => (Class::Other, hash((has_records, service.is_some()))),
         };
         Self {
             has_own_records: has_records,
-            ..Self::of(caller, class, subject)
+            is_unknown: !has_records && !matches!(existing, Some(Existing::Service(_))),
+            ..Self::of(call.caller(), class, subject)
         }
     }
 
@@ -94,7 +121,7 @@ impl Groups {
         // A team alone gets about 70 % of a limit. Each class has room for six full subjects, or for all its subjects.
         let (weight, subject_weight) = match class {
             Class::Team(_) => (18, 3),
-            Class::Changed | Class::Empty | Class::Host => (6, 1),
+            Class::Changed | Class::Empty(_) | Class::Host => (6, 1),
             Class::Other => (20, 6),
         };
         let levels = [
@@ -105,6 +132,7 @@ impl Groups {
         Self {
             levels,
             has_own_records: false,
+            is_unknown: false,
         }
     }
 
@@ -126,10 +154,15 @@ impl GroupLimit {
 
     pub(super) fn acquire(&self, groups: Groups) -> Option<Permit> {
         let mut usage = self.usage();
-        let used = |key| usage.by_group.get(key).copied().unwrap_or_default();
-        if groups
-            .levels
-            .iter()
+        let used = |key| usage.by_group.get(&key).copied().unwrap_or_default();
+        let [subject, class, (address, weight)] = groups.levels;
+        let weight = if used(class.0) == 0 {
+            FIRST_PERMIT_WEIGHT
+        } else {
+            weight
+        };
+        if [subject, class, (address, weight)]
+            .into_iter()
             .any(|(key, weight)| used(key) * WEIGHT_UNIT >= usage.free * weight)
         {
             return None;
@@ -147,6 +180,14 @@ impl GroupLimit {
 
     fn usage(&self) -> MutexGuard<'_, Usage> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+// === impl Permit ===
+
+impl Permit {
+    pub(super) fn groups(&self) -> Groups {
+        self.1
     }
 }
 
@@ -172,10 +213,21 @@ mod tests {
     fn full_groups_leave_room_for_another_service_team_and_address() {
         let (limit, caller) = (GroupLimit::new(256), CallerKey::Unknown);
         let mut permits = Vec::new();
-        let every_class = vec![Class::Team(1), Class::Changed, Class::Empty, Class::Host, Class::Other];
+        let every_class = vec![
+            Class::Team(1),
+            Class::Changed,
+            Class::Empty(1),
+            Class::Host,
+            Class::Other,
+        ];
         for (classes, subjects, other) in [
             (every_class.clone(), 1, Groups::of(caller, Class::Team(1), 7)),
             (every_class, 300, Groups::of(caller, Class::Team(2), 7)),
+            (
+                (0..9).map(Class::Team).collect(),
+                300,
+                Groups::of(caller, Class::Empty(9), 7),
+            ),
             (
                 (0..9).map(Class::Team).collect(),
                 300,
@@ -192,7 +244,7 @@ mod tests {
             }
             assert!(limit.acquire(other).is_some(), "{classes:?}");
         }
-        assert_eq!(permits.len(), 231);
+        assert!((231..=243).contains(&permits.len()), "90 to 95 % for one address");
         drop(permits);
         let usage = limit.usage();
         assert_eq!((usage.free, usage.by_group.len()), (256, 0));

@@ -10,8 +10,8 @@ use super::READ_BUFFER_LEN;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Batch {
     pub(super) deadline: Instant,
-    /// Whether its later queries were forwarded before their turns.
-    pub(super) is_forwarded: bool,
+    /// Whether its later queries were started before their turns.
+    pub(super) has_started_all: bool,
     /// The number of queries after the current query.
     left: usize,
     /// The deadline of the queries that wait in the socket at the end of this batch.
@@ -20,7 +20,12 @@ pub(super) struct Batch {
 
 impl Batch {
     /// The batch of a query, which `later` follows. `previous` is absent if the connection was idle.
-    pub(super) fn advance(previous: Option<Self>, later: &[u8], new_deadline: impl FnOnce() -> Instant) -> Self {
+    pub(super) fn advance(
+        previous: Option<Self>,
+        query: &[u8],
+        later: &[u8],
+        new_deadline: impl FnOnce() -> Instant,
+    ) -> Self {
         if let Some(batch) = previous
             && let Some(left) = batch.left.checked_sub(1)
         {
@@ -29,10 +34,10 @@ impl Batch {
         let latest = new_deadline();
         let deadline = previous.map_or(latest, |batch| batch.next_deadline);
         // A long read may have left queries in the socket, which are as old as this batch.
-        let is_long = later.len() > READ_BUFFER_LEN / 2;
+        let is_long = query.len() + later.len() > READ_BUFFER_LEN / 2;
         Self {
             deadline,
-            is_forwarded: false,
+            has_started_all: false,
             left: messages(later).count(),
             next_deadline: if is_long { deadline } else { latest },
         }
@@ -47,4 +52,22 @@ pub(super) fn messages(mut buffer: &[u8]) -> impl Iterator<Item = &[u8]> {
         buffer = rest;
         Some(message)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn queries_that_fill_the_buffer_share_one_deadline() {
+        let (first, mut batch) = (Instant::now(), None);
+        for seconds in 0..4 {
+            batch = Some(Batch::advance(batch, &[0; 1_500], &[], || {
+                first + Duration::from_secs(seconds)
+            }));
+        }
+        assert_eq!(batch.unwrap().deadline, first);
+    }
 }

@@ -4,6 +4,7 @@
 //! If new connections were refused at the limit, one pause of the member would lock that address out.
 
 use std::{
+    cmp::Reverse,
     collections::{BTreeMap, HashMap},
     sync::{Mutex, MutexGuard, PoisonError},
 };
@@ -23,6 +24,8 @@ struct State {
     by_caller: HashMap<CallerKey, BTreeMap<Rank, AbortHandle>>,
     len: usize,
     busy: usize,
+    /// The number of all connections so far.
+    added: usize,
     sequence: u64,
 }
 
@@ -31,6 +34,8 @@ struct State {
 struct Rank {
     is_busy: bool,
     sequence: u64,
+    /// [`State::added`] at the last use.
+    added: usize,
 }
 
 /// Removes its connection from the set when it is dropped.
@@ -54,8 +59,9 @@ impl Connections {
     /// Adds an idle connection, which `abort` closes.
     pub(super) fn add(&self, caller: CallerKey, abort: AbortHandle) -> Entry<'_> {
         let mut state = self.state();
+        state.added = state.added.wrapping_add(1);
         if state.len >= self.len_max
-            && let Some(evicted) = state.evict()
+            && let Some(evicted) = state.evict(self.len_max / 10)
         {
             evicted.abort();
         }
@@ -91,6 +97,7 @@ impl State {
         let rank = Rank {
             is_busy,
             sequence: self.sequence,
+            added: self.added,
         };
         self.by_caller.entry(caller).or_default().insert(rank, abort);
         rank
@@ -107,14 +114,17 @@ impl State {
         Some(abort)
     }
 
-    fn evict(&mut self) -> Option<AbortHandle> {
-        let most = self.by_caller.values().map(BTreeMap::len).max()?;
-        let largest = self
-            .by_caller
-            .iter()
-            .filter(|(_, connections)| connections.len() == most);
-        let candidates = largest.filter_map(|(caller, connections)| Some((*caller, *connections.keys().next()?)));
-        let (caller, rank) = candidates.min_by_key(|(_, rank)| *rank)?;
+    /// An address with at most `few` connections is spared while all of them are busy, or too new to have been read.
+    fn evict(&mut self, few: usize) -> Option<AbortHandle> {
+        let candidates = self.by_caller.iter().filter_map(|(caller, connections)| {
+            let rank = *connections.keys().next()?;
+            let is_used = rank.is_busy || self.added.wrapping_sub(rank.added) <= 2 * few;
+            Some((
+                (is_used && connections.len() <= few, Reverse(connections.len()), rank),
+                *caller,
+            ))
+        });
+        let ((.., rank), caller) = candidates.min_by_key(|(order, _)| *order)?;
         self.remove(caller, rank)
     }
 }
@@ -142,6 +152,24 @@ mod tests {
     use std::net::IpAddr;
 
     use super::*;
+
+    #[test]
+    fn idle_connections_of_many_addresses_are_closed_before_a_few_used_connections() {
+        let connections = Connections::new(40);
+        let add = |host: u8| {
+            let (abort, _) = AbortHandle::new_pair();
+            (
+                connections.add(IpAddr::from([10, 0, 0, host]).into(), abort.clone()),
+                abort,
+            )
+        };
+        let mut open: Vec<_> = [0, 0].into_iter().chain(1..=38).map(add).collect();
+        open[0].0.set_busy(true);
+        open[1].0.set_busy(true);
+        open.extend([add(0), add(0), add(39)]);
+        let closed: Vec<_> = (0..open.len()).filter(|index| open[*index].1.is_aborted()).collect();
+        assert_eq!(closed, [2, 3, 4]);
+    }
 
     #[test]
     fn largest_address_loses_its_least_recently_used_idle_connection() {

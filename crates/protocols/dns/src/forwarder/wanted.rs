@@ -1,0 +1,42 @@
+//! The part of the catalog that a question asks for, whether or not this member has that part.
+
+use std::net::IpAddr;
+
+use hickory_proto::rr::Name;
+use quorate_registry::{CallerRegistry, domain_name::Selection};
+
+use crate::{
+    name::{Subject, parse_labels, reverse_address},
+    templates::Templates,
+};
+
+#[derive(Debug)]
+pub(crate) enum Wanted {
+    Name(Subject),
+    /// The instances of a prepared query, if this member can tell them, and the requested name.
+    Query(Option<Selection>, String),
+    /// The services at an address.
+    Address(IpAddr),
+}
+
+impl Wanted {
+    pub(crate) fn of(name: &Name, datacenter: &str, registry: &CallerRegistry, templates: &Templates) -> Self {
+        if let Some(address) = reverse_address(name) {
+            return Self::Address(address);
+        }
+        let subject = parse_labels(name, datacenter).map_or(Subject::Unknown, |(_, subject)| subject);
+        let Subject::Query { name, origin: None } = subject else {
+            return Self::Name(subject);
+        };
+        Self::Query(selection_of(&name, registry, templates), name)
+    }
+}
+
+fn selection_of(name: &str, registry: &CallerRegistry, templates: &Templates) -> Option<Selection> {
+    let catalog = registry.catalog().ok()?;
+    let query = templates.resolve_cheaply(catalog.all_queries().find(name)?, name)?;
+    Some(Selection {
+        tags: query.required_tags().cloned().collect(),
+        ..Selection::new(query.service_key()?.service.as_str())?
+    })
+}
