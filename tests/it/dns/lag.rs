@@ -233,7 +233,14 @@ async fn new_names_resolve_beside_repeated_invented_names_of_their_address() {
         // The first list of names has the first services, and later lists have the further services.
         cluster.run_ok(&["enable", "down", "--id", "a"]).await;
         create_query(&cluster, &json!({"Name": "late", "Service": {"Service": "web"}})).await;
+        let template = json!({"Type": "name_prefix_match"});
+        create_query(
+            &cluster,
+            &json!({"Name": "geo-eu", "Template": template, "Service": {"Service": "web"}}),
+        )
+        .await;
         let others = [
+            ("geo-eu1.query", "10.0.0.2"),
             ("down.service", "10.0.0.4"),
             ("late.query", "10.0.0.2"),
             ("geo-new3.query", "10.0.1.3"),
@@ -307,4 +314,32 @@ async fn pipelined_queries_are_forwarded_together() {
     for number in 0..10 {
         assert_eq!(answers(&receive(&mut connection).await), ["10.0.0.2"], "s{number}");
     }
+}
+
+#[tokio::test]
+#[ignore = "long: dns"]
+async fn unknown_names_of_a_flood_neither_wait_nor_queue_behind_a_forwarded_query() {
+    let (_cluster, dns, [link, _log]) = start_distant_learner().await;
+    link.set(Direction::ToClient, TrafficMode::Delayed(Duration::from_millis(500)));
+    let mut round = 0;
+    eventually(
+        READY_WITHIN,
+        "most unknown names overtake a forwarded query",
+        async || {
+            round += 1;
+            let names = (0..100).map(|number| format!("x{round}-{number}"));
+            let names = [format!("s{}", round % 10)].into_iter().chain(names);
+            let queries = names.flat_map(|name| framed(&query(&format!("{name}.service.consul."), RecordType::A)));
+            let mut connection = TcpStream::connect(dns.0).await.unwrap();
+            connection.write_all(&queries.collect::<Vec<_>>()).await.unwrap();
+            connection.shutdown().await.unwrap();
+            let mut found = Vec::new();
+            for _ in 0..=100 {
+                found.push(answers(&receive(&mut connection).await));
+            }
+            let position = found.iter().position(|it| *it == ["10.0.0.2"]);
+            ensure(position > Some(50), format!("position {position:?}"))
+        },
+    )
+    .await;
 }

@@ -56,7 +56,7 @@ pub use network::{
     RenewalTable, ReplicationOutcome, RosterResponse, decode_rosters, encode_rosters, identify, identify_all,
     peer_routes, request_join, request_removal_status, resolve_all, starting_routes,
 };
-pub use network::{DnsNames, DnsQueries, DnsQuery, DnsRequest, DnsResponse, with_dns_service};
+pub use network::{DnsNameRange, DnsNames, DnsQueries, DnsQuery, DnsRequest, DnsResponse, with_dns_service};
 pub use network::{ProbeHandler, ProbeOutcome, ProbeRequest, Substitutes, with_probe_service};
 pub use network::{TimelineHandler, TimelineRange, with_timeline_service};
 pub use problem::{Problem, ProblemKind};

@@ -33,7 +33,7 @@ mod wire;
 pub use callers::{CallerHandler, CallerQuery, CallerRecord, CallerRecords, MissingRecords, Observation};
 pub use channel::Connector;
 pub(crate) use client::PeerNetwork;
-pub use dns::{DnsNames, DnsQueries, DnsQuery, DnsRequest, DnsResponse, with_dns_service};
+pub use dns::{DnsNameRange, DnsNames, DnsQueries, DnsQuery, DnsRequest, DnsResponse, with_dns_service};
 pub(crate) use forward::PeerChannels;
 pub use forward::{Applicant, PeerRequestError, request_join};
 pub use identify::{Addresses, BootstrapProgress, NodeReport, identify, identify_all, resolve_all};

@@ -82,9 +82,9 @@ pub use membership::{
 };
 pub use propagation::{Laggard, LaggingSession, Propagation};
 pub use quorate_consensus::{
-    CallerQuery, DnsNames, DnsQueries, DnsQuery, DnsRequest, DnsResponse, Measurements, Member, MemberInfo, MemberList,
-    MemberOutcome, MemberRequest, MemberRole, MissingRecords, Observation, Problem, ProblemKind, Role, SelfTest,
-    SilentMember, TargetRole,
+    CallerQuery, DnsNameRange, DnsNames, DnsQueries, DnsQuery, DnsRequest, DnsResponse, Measurements, Member,
+    MemberInfo, MemberList, MemberOutcome, MemberRequest, MemberRole, MissingRecords, Observation, Problem,
+    ProblemKind, Role, SelfTest, SilentMember, TargetRole,
 };
 pub use quorate_state::Sender;
 pub use quorate_tls::TlsMode;

@@ -5437,16 +5437,22 @@ pub struct ListDnsNamesRequest {
     /// As in `AnswerDnsRequest`.
     #[prost(bool, tag = "3")]
     pub is_administrator: bool,
+    /// Asks for the lowest hashes from this value on, in order: a page of a list that was too long.
+    #[prost(fixed32, optional, tag = "4")]
+    pub first_hash: ::core::option::Option<u32>,
 }
 /// See `Dns.ListNames`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListDnsNamesResponse {
-    /// The hashes of at most 8,192 names, which the teams share equally.
+    /// The hashes of the names. Without `first_hash`, the teams share the room equally.
     #[prost(fixed32, repeated, tag = "1")]
     pub hashes: ::prost::alloc::vec::Vec<u32>,
     /// The revision of this member.
     #[prost(uint64, tag = "2")]
     pub revision: u64,
+    /// Whether there may be further names.
+    #[prost(bool, tag = "3")]
+    pub has_more: bool,
 }
 /// Generated client implementations.
 pub mod dns_client {

@@ -19,7 +19,7 @@ use std::{
 
 use futures::{FutureExt as _, future::join};
 use quorate_gateway::{Call, ResponseCache};
-use quorate_registry::{CallerRegistry, DnsNames, DnsQuery, DnsResponse, Sender, TaskPolicy, Tasks};
+use quorate_registry::{CallerRegistry, DnsNameRange, DnsNames, DnsQuery, DnsResponse, Sender, TaskPolicy, Tasks};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::{
@@ -44,6 +44,9 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
 /// The queries that wait. Further queries get the newest answer at once, so that no query is dropped for lack of room.
 const WAITING_MAX: usize = CONCURRENT_QUERIES / 2;
 
+/// The same for names that the current list lacks. Each takes a place at its resolver too, of which dnsmasq has 150.
+const UNKNOWN_WAITING_MAX: usize = 64;
+
 /// A short response fits into one packet.
 pub(crate) const SHORT_LEN_MAX: usize = 1_232;
 
@@ -58,9 +61,6 @@ const LONG_QUEUED_MAX: usize = 256;
 
 /// The interval at which a query checks for a free slot.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
-
-/// The new names in a list: 32 KiB, half of the longest response to a query.
-pub(crate) const LIST_LEN_MAX: usize = 8_192;
 
 /// The shortest pause between two lists of new names. Each list makes the other member visit all instances.
 const LIST_PAUSE: Duration = Duration::from_millis(500);
@@ -77,6 +77,7 @@ pub(crate) struct Forwarder {
     ttl: TimesToLive,
     datacenter: String,
     waiting: GroupLimit,
+    unknown_waiting: GroupLimit,
     short_slots: GroupLimit,
     long_queued: GroupLimit,
     /// Only one question of each group waits in the queue of the next larger group, so that the groups take turns.
@@ -87,6 +88,7 @@ pub(crate) struct Forwarder {
     /// The exchanges with a changed answer, which a flood of invented names would push out of `exchanges`.
     changed: ResponseCache<Question, Option<Sender>, Exchange>,
     names: ExistingNames,
+    page_slot: tokio::sync::Mutex<()>,
     list_slot: Arc<tokio::sync::Mutex<()>>,
     /// The highest revision of all responses; 0 before the first response.
     highest_revision: AtomicU64,
@@ -100,6 +102,7 @@ impl Forwarder {
             ttl: parts.ttl,
             datacenter: parts.datacenter.clone(),
             waiting: GroupLimit::new(WAITING_MAX),
+            unknown_waiting: GroupLimit::new(UNKNOWN_WAITING_MAX),
             short_slots: GroupLimit::new(SHORT_SLOTS),
             long_queued: GroupLimit::new(LONG_QUEUED_MAX),
             long_queues: ReadQueues::new(),
@@ -107,6 +110,7 @@ impl Forwarder {
             exchanges: ResponseCache::new(CACHE_LEN_MAX),
             changed: ResponseCache::new(CACHE_LEN_MAX),
             names: ExistingNames::default(),
+            page_slot: tokio::sync::Mutex::default(),
             list_slot: Arc::default(),
             highest_revision: AtomicU64::new(0),
             peer: PeerChoice::default(),
@@ -120,7 +124,7 @@ impl Forwarder {
     }
 
     pub(crate) fn has_waiting_queries(&self) -> bool {
-        self.waiting.is_used()
+        self.waiting.is_used() || self.unknown_waiting.is_used()
     }
 
     /// Forwards a query if that is due, and returns the newest response.
@@ -140,28 +144,23 @@ impl Forwarder {
         let (sender, own) = (registry.identity_for_peers(), own_answer.fingerprint());
         let known = || self.known(&question, sender);
         let mut classified: Option<(usize, Groups)> = None;
-        let mut acquire = |limit: &GroupLimit| {
+        let mut groups = || {
             let count = self.names.count();
             classified.take_if(|(earlier_count, _)| *earlier_count != count);
-            let (_, groups) = *classified.get_or_insert_with(|| {
-                let (forwarded, kind) = (known().and_then(|it| it.newest()), request.query.query_type());
-                let find = || self.names.find(&wanted());
-                (count, Groups::new(call, kind, own_answer, forwarded.as_ref(), find))
-            });
-            let permit = limit.acquire(groups);
-            if permit.is_none() && groups.is_unknown {
-                self.update_names(registry);
-            }
-            permit
+            let (kind, find) = (request.query.query_type(), || self.names.find(&wanted()));
+            let classify = || (count, Groups::new(call, kind, own_answer, known().as_ref(), find));
+            classified.get_or_insert_with(classify).1
         };
         if registry.is_ready() || self.peer.current(|| registry.peers_with_quorum()).is_none() {
             return known()?.newest();
         }
         let is_current = known().is_some_and(|exchange| exchange.is_current(own));
-        let waiting = if is_current { None } else { acquire(&self.waiting) };
+        let waiting = (!is_current)
+            .then(&mut groups)
+            .and_then(|groups| self.acquire_waiting(registry, groups));
         let forwarding = async {
             while known().is_none_or(|exchange| exchange.is_due(own)) {
-                let Some(slot) = acquire(&self.short_slots) else {
+                let Some(slot) = self.acquire(&self.short_slots, registry, groups()) else {
                     sleep(CHECK_INTERVAL).await;
                     continue;
                 };
@@ -205,49 +204,74 @@ impl Forwarder {
             .find_map(|it| it.get(question, |version| *version == sender))
     }
 
-    /// Starts a request for new names if that is due.
-    fn update_names(self: &Arc<Self>, registry: &CallerRegistry) {
-        let Ok(slot) = Arc::clone(&self.list_slot).try_lock_owned() else {
-            return;
-        };
-        let (this, registry) = (Arc::clone(self), registry.clone());
-        self.tasks.spawn("dns-names", TaskPolicy::Expendable, async move {
-            let pause = this.fetch_names(&registry).await.unwrap_or_default();
-            sleep(pause.max(LIST_PAUSE)).await;
-            drop(slot);
-        });
+    fn acquire_waiting(self: &Arc<Self>, registry: &CallerRegistry, groups: Groups) -> Option<Permit> {
+        if groups.is_unknown {
+            let permit = self.acquire(&self.unknown_waiting, registry, groups);
+            if permit.is_some() || self.names.is_current() {
+                return permit;
+            }
+        }
+        self.acquire(&self.waiting, registry, groups)
     }
 
-    /// Returns the pause of its slot.
-    async fn fetch_names(&self, registry: &CallerRegistry) -> Option<Duration> {
-        let (own, peer) = (
-            registry.catalog().ok()?,
-            self.peer.current(|| registry.peers_with_quorum())?,
-        );
-        let (position, sent_at) = (self.names.position(&own), Instant::now());
-        let revision = position.unwrap_or(own.revision());
-        let names = timeout(TIMEOUT, registry.list_dns_names(peer, revision)).await;
-        let names = names.unwrap_or_else(|elapsed| Err(elapsed.to_string()));
-        let (duration, has_failed) = (sent_at.elapsed(), names.is_err());
-        let names = names.unwrap_or_else(|problem| {
-            tracing::debug!(%peer, problem, "a request for new DNS names has failed");
-            DnsNames {
-                hashes: Vec::new(),
-                revision,
-            }
-        });
-        // The duration of a short list is mostly the latency of the link.
-        let factor = if names.hashes.len() > LIST_LEN_MAX / 2 {
-            PAUSE_FACTOR
-        } else {
-            1
-        };
-        match position {
-            Some(_) => self.names.add(&names),
-            None if has_failed && self.names.count() > 0 => {}
-            None => self.names.replace(own, names).await,
+    /// Starts an update of the names if that may give the question another share.
+    fn acquire(self: &Arc<Self>, limit: &GroupLimit, registry: &CallerRegistry, groups: Groups) -> Option<Permit> {
+        let permit = limit.acquire(groups);
+        if permit.is_none()
+            && !groups.has_own_records
+            && let Ok(slot) = Arc::clone(&self.list_slot).try_lock_owned()
+        {
+            let (this, registry) = (Arc::clone(self), registry.clone());
+            self.tasks.spawn("dns-names", TaskPolicy::Expendable, async move {
+                let duration = this.update_names(&registry).await;
+                sleep(duration.max(LIST_PAUSE)).await;
+                drop(slot);
+                this.fetch_page(&registry).await;
+            });
         }
-        Some(duration * factor)
+        permit
+    }
+
+    /// Returns the duration of the request.
+    async fn update_names(&self, registry: &CallerRegistry) -> Duration {
+        let Ok(own) = registry.catalog() else {
+            return Duration::ZERO;
+        };
+        let position = self.names.position(&own);
+        let range = DnsNameRange {
+            after: position.unwrap_or(own.revision()),
+            first_hash: None,
+        };
+        let (names, duration) = self.fetch_names(registry, range).await;
+        if position.is_none() && (names.is_some() || self.names.count() == 0) {
+            self.names.replace(own).await;
+        }
+        if let Some(names) = names {
+            self.names.add(range, &names);
+        }
+        duration
+    }
+
+    /// Pages have their own slot, so that the many names of one team do not delay the lists for all teams.
+    async fn fetch_page(&self, registry: &CallerRegistry) {
+        if let (Ok(_slot), Some(range)) = (self.page_slot.try_lock(), self.names.next_page()) {
+            let (page, duration) = self.fetch_names(registry, range).await;
+            if let Some(page) = page {
+                self.names.add(range, &page);
+            }
+            sleep(duration * PAUSE_FACTOR).await;
+        }
+    }
+
+    /// Returns the names, and the duration of the request.
+    async fn fetch_names(&self, registry: &CallerRegistry, range: DnsNameRange) -> (Option<DnsNames>, Duration) {
+        let (Some(peer), sent_at) = (self.peer.current(|| registry.peers_with_quorum()), Instant::now()) else {
+            return (None, Duration::ZERO);
+        };
+        let names = timeout(TIMEOUT, registry.list_dns_names(peer, range)).await;
+        let names = names.unwrap_or_else(|elapsed| Err(elapsed.to_string()));
+        let names = names.inspect_err(|problem| tracing::debug!(%peer, problem, "a request for DNS names has failed"));
+        (names.ok(), sent_at.elapsed())
     }
 
     /// Asks for a short response, and then for a long response if necessary.

@@ -9,17 +9,11 @@ use std::{
 
 use futures::{FutureExt as _, StreamExt as _, stream};
 use quorate_gateway::{ClientConnection, Credentials, Gateway};
-use quorate_model::Revision;
-use quorate_registry::{DnsNames, DnsQueries, DnsRequest, Sender, Tasks};
+use quorate_registry::{DnsNameRange, DnsNames, DnsQueries, DnsRequest, Sender, Tasks};
 use rand::{SeedableRng as _, rngs::StdRng};
 use tokio::sync::oneshot;
 
-use super::{
-    Hosts, Parts, QUERY, Resolver, TimesToLive,
-    forwarder::{LIST_LEN_MAX, TIMEOUT},
-    name_list,
-    server::CONCURRENT_QUERIES,
-};
+use super::{Hosts, Parts, QUERY, Resolver, TimesToLive, forwarder::TIMEOUT, name_list, server::CONCURRENT_QUERIES};
 
 /// Each combination of settings has a resolver with its own caches. Usually, all members have the same settings.
 const RESOLVERS_MAX: usize = 4;
@@ -50,7 +44,7 @@ pub async fn serve_peers(mut queries: DnsQueries, gateway: Gateway, tasks: Tasks
             let resolver = resolver_with(TimesToLive { positive, negative }, &query.datacenter);
             respond(reply, async move { resolver.respond_to_peer(&query).await }).boxed()
         }
-        DnsRequest::ListNames(after, sender, reply) => respond(reply, list_names(gateway, after, sender)).boxed(),
+        DnsRequest::ListNames(range, sender, reply) => respond(reply, list_names(gateway, range, sender)).boxed(),
     });
     served.await;
 }
@@ -62,20 +56,17 @@ async fn respond<T>(reply: oneshot::Sender<T>, responding: impl Future<Output = 
     }
 }
 
-async fn list_names(gateway: &Gateway, after: Revision, sender: Option<Sender>) -> Option<DnsNames> {
-    // All members count as one caller, which does not wait behind the queries of any client.
-    let connection = ClientConnection::from(SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)));
+async fn list_names(gateway: &Gateway, range: DnsNameRange, sender: Option<Sender>) -> Option<DnsNames> {
+    // All members count as one caller for lists and one for pages, which wait neither for each other nor for a client.
+    let caller = Ipv4Addr::new(0, 0, 0, range.first_hash.is_some().into());
+    let connection = ClientConnection::from(SocketAddr::from((caller, 0)));
     let admitted = gateway
         .admit(QUERY, Credentials::forwarded(&connection, sender), Some(TIMEOUT))
         .await;
     let call = admitted.ok().filter(|call| call.registry().is_ready())?;
     let listing = async {
         let (worker, catalog) = (call.worker().await?, call.registry().catalog()?);
-        let work = move || DnsNames {
-            hashes: name_list::list(&catalog, after, LIST_LEN_MAX),
-            revision: catalog.revision(),
-        };
-        worker.run(work).await
+        worker.run(move || name_list::list_for_peer(&catalog, range)).await
     };
     call.run(listing).await.ok()
 }

@@ -3,28 +3,26 @@
 //! All connections share one task, so that they take at most one thread from the other APIs. They take turns with each
 //! other and with the listener, so that a connection is read before newer connections can evict it.
 
-mod batch;
 mod connections;
+mod pipeline;
 
-use std::{future::poll_fn, io, mem, net::SocketAddr, sync::Arc, task::Poll, time::Duration};
+use std::{future::poll_fn, io, mem, net::SocketAddr, pin::pin, sync::Arc, task::Poll, time::Duration};
 
-use async_recursion::async_recursion as boxed;
 use futures::{
     FutureExt as _, Stream, StreamExt as _,
-    future::{AbortHandle, Abortable, join, join_all},
-    poll,
-    stream::FuturesUnordered,
+    future::{AbortHandle, Abortable},
+    stream::{FuturesUnordered, unfold},
 };
 use quorate_registry::{CallerKey, CallerLimit, Shares};
 use tokio::{
-    io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader},
-    task::{coop::unconstrained, yield_now},
-    time::{Instant, sleep, timeout, timeout_at},
+    io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader, split},
+    task::yield_now,
+    time::{sleep, timeout},
 };
 
-use super::{Dns, QUERY_LEN_MAX, forwarder::WAIT_MAX, message::Transport};
-use batch::{Batch, messages};
+use super::{Dns, QUERY_LEN_MAX, forwarder::WAIT_MAX};
 use connections::Connections;
+use pipeline::Pipeline;
 
 /// The connections that are accepted in one turn: a tenth of the lowest limit.
 const ACCEPT_BATCH_LEN: usize = 16;
@@ -32,9 +30,6 @@ const ACCEPT_BATCH_LEN: usize = 16;
 /// The pause of the listener at the limit, for clients that reopen each closed connection at once. There is no pause
 /// while connections wait: a full backlog would delay the connections of all addresses by seconds.
 const EVICTION_PAUSE: Duration = Duration::from_millis(1);
-
-/// The wait for a host name after which the later queries of a connection start their lookups. Most lookups end sooner.
-const SLOW_LOOKUP_TIME: Duration = Duration::from_millis(20);
 
 /// The time without a query after which a connection is closed, and the time for sending a response.
 const IDLE_MAX: Duration = Duration::from_secs(10);
@@ -129,23 +124,32 @@ impl TcpServer {
         let ((abort, registration), caller) = (AbortHandle::new_pair(), source.ip().into());
         let mut entry = self.open.add(caller, abort.clone());
         let serving = async {
-            let mut connection = BufReader::with_capacity(READ_BUFFER_LEN, connection);
-            let mut batch: Option<Batch> = None;
-            while let Ok(Some(query)) = timeout(IDLE_MAX, read_query(&mut connection)).await {
-                let deadline = || Instant::now() + self.wait_max(caller);
-                let mut current = Batch::advance(batch, &query, connection.buffer(), deadline);
-                entry.set_busy(true);
-                let Some(response) = self.respond_in(&mut current, &query, connection.buffer(), source).await else {
+            let (reader, mut writer) = split(connection);
+            let reader = BufReader::with_capacity(READ_BUFFER_LEN, reader);
+            let queries = unfold(reader, |mut reader| async {
+                Some((read_query(&mut reader).await?, reader))
+            });
+            let (mut queries, mut pipeline) = (pin!(queries.fuse()), Pipeline::new(&self.dns, source));
+            loop {
+                let begin = || {
+                    entry.set_busy(true);
+                    self.wait_max(caller)
+                };
+                let Some(response) = pipeline.next_response(&mut queries, begin).await else {
                     return;
                 };
                 entry.set_busy(false);
-                batch = unconstrained(connection.fill_buf()).now_or_never().map(|_| current);
                 let unread = (response.len() > SHORT_RESPONSE_LEN_MAX).then(|| self.sending.add(caller, abort.clone()));
-                let sent = timeout(IDLE_MAX, send_response(&mut connection, response)).await;
+                let sent = pipeline
+                    .run_during(timeout(IDLE_MAX, send_response(&mut writer, response)))
+                    .await;
                 if !matches!(sent, Ok(Ok(()))) {
                     return;
                 }
                 drop(unread);
+                if pipeline.is_busy() {
+                    entry.set_busy(true);
+                }
                 end_turn().await;
             }
         };
@@ -161,36 +165,5 @@ impl TcpServer {
         } else {
             WAIT_MAX
         }
-    }
-
-    /// While a query waits for another member or a host name, the later queries of its batch start too. Their responses
-    /// are computed again in their turns, so that a connection holds only one response.
-    async fn respond_in(&self, batch: &mut Batch, query: &[u8], later: &[u8], source: SocketAddr) -> Option<Vec<u8>> {
-        let mut responding = self.respond(query, source, batch.deadline);
-        if let Poll::Ready(response) = poll!(&mut responding) {
-            return response;
-        }
-        let is_forwarding = self.dns.0.has_waiting_queries();
-        if !is_forwarding && let Ok(response) = timeout(SLOW_LOOKUP_TIME, &mut responding).await {
-            return response;
-        }
-        if !(is_forwarding || self.dns.0.waits_for_hosts()) || mem::replace(&mut batch.has_started_all, true) {
-            return responding.await;
-        }
-        let starting: Vec<_> = messages(later)
-            .map(|it| self.respond(it, source, batch.deadline).map(drop))
-            .collect();
-        // Forwarded queries have to wait for slots, while lookups continue without their queries.
-        let end = if is_forwarding {
-            batch.deadline
-        } else {
-            Instant::now() + SLOW_LOOKUP_TIME
-        };
-        join(responding, timeout_at(end, join_all(starting))).await.0
-    }
-
-    #[boxed]
-    async fn respond(&self, query: &[u8], source: SocketAddr, deadline: Instant) -> Option<Vec<u8>> {
-        self.dns.respond(query, Transport::Tcp, source, Some(deadline)).await
     }
 }

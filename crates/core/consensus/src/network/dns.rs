@@ -56,11 +56,22 @@ pub struct DnsResponse {
     pub fingerprint: u64,
 }
 
+/// Selects the names that may be newer than a revision.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DnsNameRange {
+    /// The revision.
+    pub after: Revision,
+    /// The beginning of a page in the order of the hashes; none for the first names of each team.
+    pub first_hash: Option<u32>,
+}
+
 /// The names that may be newer than a revision.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DnsNames {
     /// The hashes of the names.
     pub hashes: Vec<u32>,
+    /// Whether there may be further names.
+    pub has_more: bool,
     /// The revision of the member that has listed the names.
     pub revision: Revision,
 }
@@ -71,7 +82,7 @@ pub enum DnsRequest {
     /// A forwarded query.
     Answer(DnsQuery, oneshot::Sender<DnsResponse>),
     /// Asks for the names after a revision that a caller may read.
-    ListNames(Revision, Option<Sender>, oneshot::Sender<DnsNames>),
+    ListNames(DnsNameRange, Option<Sender>, oneshot::Sender<DnsNames>),
 }
 
 /// The requests of other members.
@@ -104,13 +115,14 @@ impl Consensus {
     pub async fn list_dns_names(
         &self,
         member: MemberId,
-        after: Revision,
+        range: DnsNameRange,
         sender: Option<Sender>,
     ) -> Result<DnsNames, String> {
         let target = self.member(member).ok_or("it is no longer a member")?;
         let connection = (self.peer_channels()).identified(member.get(), ChannelPurpose::LongDns, &target.info);
         let request = pb::ListDnsNamesRequest {
-            after_revision: after.get(),
+            after_revision: range.after.get(),
+            first_hash: range.first_hash,
             token_id: token_id(sender),
             is_administrator: sender == Some(Sender::Administrator),
         };
@@ -118,6 +130,7 @@ impl Consensus {
         let response = response.map_err(|status| channel::describe(&status))?.into_inner();
         Ok(DnsNames {
             hashes: response.hashes,
+            has_more: response.has_more,
             revision: Revision::new(response.revision),
         })
     }
@@ -160,12 +173,16 @@ impl pb::dns_server::Dns for DnsService {
     ) -> Result<Response<pb::ListDnsNamesResponse>, Status> {
         let request = request.into_inner();
         let sender = sender_from_wire(request.token_id, request.is_administrator)?;
-        let after = Revision::new(request.after_revision);
+        let range = DnsNameRange {
+            after: Revision::new(request.after_revision),
+            first_hash: request.first_hash,
+        };
         let names = self
-            .ask_front_end(|reply| DnsRequest::ListNames(after, sender, reply))
+            .ask_front_end(|reply| DnsRequest::ListNames(range, sender, reply))
             .await?;
         Ok(Response::new(pb::ListDnsNamesResponse {
             hashes: names.hashes,
+            has_more: names.has_more,
             revision: names.revision.get(),
         }))
     }

@@ -1,7 +1,7 @@
 //! Reads at a member that is behind the majority, for clients that cannot see the staleness of a response.
 
-use quorate_consensus::{DnsNames, DnsQuery, DnsResponse};
-use quorate_model::{MemberId, Revision};
+use quorate_consensus::{DnsNameRange, DnsNames, DnsQuery, DnsResponse};
+use quorate_model::MemberId;
 use quorate_state::Sender;
 
 use crate::{Caller, CallerRegistry, Credential, Registry, RequestSource};
@@ -28,9 +28,9 @@ impl CallerRegistry {
     }
 
     /// Asks `member` for the DNS names after a revision. The caller limits the time.
-    pub async fn list_dns_names(&self, member: MemberId, after: Revision) -> Result<DnsNames, String> {
+    pub async fn list_dns_names(&self, member: MemberId, range: DnsNameRange) -> Result<DnsNames, String> {
         let sender = self.identity_for_peers();
-        self.shared.consensus.list_dns_names(member, after, sender).await
+        self.shared.consensus.list_dns_names(member, range, sender).await
     }
 }
 

@@ -50,6 +50,14 @@ impl Exchange {
         confirmed.is_some_and(|(at, fingerprint)| fingerprint == own && at.elapsed() < CURRENT_FOR)
     }
 
+    /// Whether the question has had a slot lately.
+    pub(super) fn is_recent(&self) -> bool {
+        self.0
+            .borrow()
+            .forwarded_at
+            .is_some_and(|at| at.elapsed() < 2 * CURRENT_FOR)
+    }
+
     /// Returns the known fingerprints if the caller has to forward the query.
     pub(super) fn begin(&self, own: u64) -> Option<Vec<u64>> {
         let mut known = None;

@@ -1,32 +1,35 @@
 //! The names that exist at this member or at the majority. Updated only while unknown names exhaust their share.
 //!
-//! Only the share of a question depends on these names, and never the answer. So they may be outdated or incomplete.
+//! These names determine the share of a question. Unknown names are still forwarded as far as their share allows.
 
 use std::{
     collections::HashSet,
     sync::{Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 
 use quorate_model::{OriginName, ReadableServices, Revision, ServiceKey};
-use quorate_registry::{DnsNames, ReadableCatalog, domain_name::Selection};
-use tokio::task::spawn_blocking;
+use quorate_registry::{DnsNameRange, DnsNames, ReadableCatalog, domain_name::Selection};
+use tokio::{task::spawn_blocking, time::Instant};
 
 use super::Wanted;
 use crate::{
     labels::wanted_labels,
     name::Subject,
-    name_list::{self, ListedName},
+    name_list::{self, ListedName, NAMES_MAX},
 };
 
-/// The names from the own state, and the names that are added before the own state is read again: 5 MiB in all.
-const NAMES_MAX: usize = 400_000;
+/// The time for which a list counts as current. The state of a ready member may be as old.
+const CURRENT_FOR: Duration = Duration::from_secs(5);
 
 /// The result of a search for [`Wanted`].
 #[derive(Debug)]
 pub(super) enum Existing {
     Service(ServiceKey),
-    /// The hash of a host, an origin, or a prepared query.
-    Other(u32),
+    /// The hash of a host or of an origin.
+    Host(u32),
+    /// The hash of a prepared query.
+    Query(u32),
 }
 
 #[derive(Debug, Default)]
@@ -39,6 +42,11 @@ struct State {
     revision: Option<Revision>,
     /// The services that the own state was read for.
     readable: Option<ReadableServices>,
+    listed_at: Option<Instant>,
+    /// The next page of the lists that were too long.
+    page: Option<DnsNameRange>,
+    /// The beginning of the first list that was too long since the first of those pages.
+    truncated_after: Option<Revision>,
 }
 
 // === impl ExistingNames ===
@@ -56,20 +64,19 @@ impl ExistingNames {
             Wanted::Name(Subject::Service { selections, origin, .. }) => {
                 selections.iter().find_map(|it| state.service(it, origin.as_ref()))
             }
-            Wanted::Address(address) => state.other(ListedName::Host(&address.to_string())),
-            Wanted::Name(Subject::Node(name)) => state.other(ListedName::Host(name)),
-            Wanted::Name(Subject::Origin(origin)) => state.other(ListedName::Origin(origin.as_str())),
+            Wanted::Address(address) => state.get(ListedName::Host(&address.to_string())).map(Existing::Host),
+            Wanted::Name(Subject::Node(name)) => state.get(ListedName::Host(name)).map(Existing::Host),
+            Wanted::Name(Subject::Origin(origin)) => state.get(ListedName::Origin(origin.as_str())).map(Existing::Host),
             Wanted::Query(Some(selection), name) => state
                 .service(selection, None)
-                .or_else(|| state.other(ListedName::Query(name))),
-            Wanted::Query(None, name) => {
-                let template = |len| state.other(ListedName::Template(name.get(..len)?));
-                state
-                    .other(ListedName::Query(name))
-                    .or_else(|| (0..=name.len()).rev().find_map(template))
-            }
+                .or_else(|| state.query(name, ListedName::NewTemplate)),
+            Wanted::Query(None, name) => state.query(name, ListedName::Template),
             Wanted::Name(_) => None,
         }
+    }
+
+    pub(super) fn is_current(&self) -> bool {
+        self.state().listed_at.is_some_and(|at| at.elapsed() < CURRENT_FOR)
     }
 
     /// The revision after which the next list begins; none if the names have to be replaced.
@@ -81,23 +88,42 @@ impl ExistingNames {
             .filter(|revision| is_usable && *revision >= own.revision())
     }
 
-    pub(super) fn add(&self, newer: &DnsNames) {
+    /// The next page of the names that lists had no room for.
+    pub(super) fn next_page(&self) -> Option<DnsNameRange> {
         let mut state = self.state();
-        state.hashes.extend(&newer.hashes);
-        state.revision = Some(newer.revision);
+        if state.page.is_none() {
+            state.page = Some(DnsNameRange {
+                after: state.truncated_after.take()?,
+                first_hash: Some(0),
+            });
+        }
+        state.page
     }
 
-    /// Keeps only the names in the own state, and the newer names.
-    pub(super) async fn replace(&self, own: ReadableCatalog, newer: DnsNames) {
-        // Reading a large catalog takes a while.
-        self.add(&newer);
+    pub(super) fn add(&self, range: DnsNameRange, names: &DnsNames) {
+        let (mut state, is_full) = (self.state(), names.has_more);
+        state.hashes.extend(&names.hashes);
+        if state.page == Some(range) {
+            state.page = is_full.then(|| DnsNameRange {
+                first_hash: names.hashes.last().copied(),
+                ..range
+            });
+        } else if range.first_hash.is_none() {
+            (state.revision, state.listed_at) = (Some(names.revision), Some(Instant::now()));
+            state.truncated_after = state.truncated_after.or(is_full.then_some(range.after));
+        }
+    }
+
+    /// Keeps only the names in the own state.
+    pub(super) async fn replace(&self, own: ReadableCatalog) {
         let read = move || State {
             hashes: name_list::list(&own, Revision::new(0), NAMES_MAX)
+                .hashes
                 .into_iter()
-                .chain(newer.hashes)
                 .collect(),
-            revision: Some(newer.revision),
+            revision: Some(own.revision()),
             readable: Some(own.readable().clone()),
+            ..State::default()
         };
         let state = spawn_blocking(read).await.unwrap_or_default();
         *self.state() = state;
@@ -121,7 +147,51 @@ impl State {
         is_listed.then_some(Existing::Service(key))
     }
 
-    fn other(&self, name: ListedName<'_>) -> Option<Existing> {
-        self.hashes.get(&name.digest()).copied().map(Existing::Other)
+    fn query<'a>(&self, name: &'a str, template: fn(&'a str) -> ListedName<'a>) -> Option<Existing> {
+        let by_prefix = || {
+            (0..=name.len())
+                .rev()
+                .find_map(|len| self.get(template(name.get(..len)?)))
+        };
+        self.get(ListedName::Query(name))
+            .or_else(by_prefix)
+            .map(Existing::Query)
+    }
+
+    fn get(&self, name: ListedName<'_>) -> Option<u32> {
+        self.hashes.get(&name.digest()).copied()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn full_lists_are_requested_again_in_pages() {
+        let range = |(after, first_hash)| DnsNameRange {
+            after: Revision::new(after),
+            first_hash,
+        };
+        let names = ExistingNames::default();
+        for (received, len, next) in [
+            ((1, None), 8_191, None),
+            ((2, None), 8_192, Some((2, Some(0)))),
+            ((2, Some(0)), 8_192, Some((2, Some(8_191)))),
+            ((3, None), 8_192, Some((2, Some(8_191)))),
+            ((4, None), 8_192, Some((2, Some(8_191)))),
+            ((2, Some(8_191)), 1, Some((3, Some(0)))),
+            ((3, Some(0)), 1, None),
+        ] {
+            names.add(
+                range(received),
+                &DnsNames {
+                    hashes: (0..len).collect(),
+                    has_more: len == 8_192,
+                    revision: Revision::new(9),
+                },
+            );
+            assert_eq!(names.next_page(), next.map(range), "after {received:?}");
+        }
     }
 }

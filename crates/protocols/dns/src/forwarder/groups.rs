@@ -11,15 +11,15 @@ use std::{
 
 use hickory_proto::rr::RecordType;
 use quorate_gateway::Call;
-use quorate_registry::{CallerKey, DnsResponse};
+use quorate_registry::CallerKey;
 
-use super::existing_names::Existing;
+use super::{exchange::Exchange, existing_names::Existing};
 use crate::{message::Answer, name_list::team_of};
 
 /// A group gets no more while its use reaches the free capacity, times its weight, divided by this number.
 const WEIGHT_UNIT: usize = 8;
 
-/// Above the sum for one team and all other classes, so that these leave room for the other teams of the address.
+/// Above the sum for one team, unknown names and four further classes, so that these leave room for the other teams of the address.
 const ADDRESS_WEIGHT: usize = 72;
 
 /// The same for the first permit of a class, so that several busy teams cannot exclude a further team.
@@ -27,12 +27,16 @@ const FIRST_PERMIT_WEIGHT: usize = 2 * ADDRESS_WEIGHT;
 
 #[derive(Debug, Clone, Copy, Hash)]
 enum Class {
-    /// A service of this team is new, has records, or has a changed answer.
+    /// This member has records of a service of this team.
     Team(u64),
-    /// A service exists with the requested labels, but this member has no records. By team and kind of record.
+    /// This member lacks a service of this team, or its records.
+    New(u64),
+    /// A service exists with the requested labels, but has no known records. By team and kind of record.
     Empty(u64),
-    /// A host, an origin or a prepared query exists.
-    Host,
+    /// A host or an origin exists. By kind of record, and by whether this member has records.
+    Host(u64),
+    /// A prepared query exists, but this member cannot tell its service.
+    Query,
     /// The name is unknown, but another member has a different answer.
     Changed,
     Other,
@@ -44,7 +48,7 @@ pub(super) struct Groups {
     /// The key and the weight of the subject, of its class, and of the address of the client.
     levels: [(u64, usize); 3],
     pub(super) has_own_records: bool,
-    /// Whether the name may be invented.
+    /// Whether nothing shows that the name exists.
     pub(super) is_unknown: bool,
 }
 
@@ -70,15 +74,20 @@ fn hash(value: impl Hash) -> u64 {
 // === impl Groups ===
 
 impl Groups {
-    /// `forwarded` is a different answer from another member.
     pub(super) fn new(
         call: &Call,
         kind: RecordType,
         own: &Answer,
-        forwarded: Option<&DnsResponse>,
+        exchange: Option<&Exchange>,
         find: impl FnOnce() -> Option<Existing>,
     ) -> Self {
-        let forwarded = forwarded.map(|it| it.fingerprint);
+        let forwarded = exchange.and_then(Exchange::newest).map(|it| it.fingerprint);
+        // Most clients also ask for AAAA, which stays empty, and must not take the slots of the other kinds.
+        let kind = (
+            [RecordType::A, RecordType::SRV].contains(&kind),
+            kind == RecordType::AAAA,
+            kind == RecordType::PTR,
+        );
         let records = own.records.as_deref();
         let has_records = records.is_some_and(|it| !it.is_empty());
         let service = records.and_then(|it| it.service.as_ref());
@@ -87,6 +96,7 @@ impl Groups {
         } else {
             find()
         };
+        let host = Class::Host(hash((kind, has_records)));
         let (class, subject) = match (&existing, forwarded) {
             (Some(Existing::Service(key)), _) => {
                 // Roles distinguish the letter case, which only the own catalog has.
@@ -94,34 +104,37 @@ impl Groups {
                     .filter(|it| it.service.as_str().eq_ignore_ascii_case(key.service.as_str()))
                     .unwrap_or(key);
                 let team = call.registry().catalog().map_or(0, |catalog| team_of(&catalog, key));
-                if has_records || forwarded.is_some() || service.is_none() {
-                    (Class::Team(team), hash(key))
+                let class = if has_records {
+                    Class::Team(team)
+                } else if forwarded.is_some() || service.is_none() {
+                    Class::New(team)
                 } else {
-                    // Most clients also ask for AAAA, which stays empty, and must not hide the recovery of a service.
-                    let is_usual = [RecordType::A, RecordType::SRV].contains(&kind);
-                    (
-                        Class::Empty(hash((team, is_usual, kind == RecordType::AAAA))),
-                        hash(key),
-                    )
-                }
+                    Class::Empty(hash((team, kind)))
+                };
+                (class, hash(key))
             }
-            (Some(Existing::Other(name)), _) => (Class::Host, hash((name, forwarded))),
+            (Some(Existing::Host(name)), _) => (host, hash(name)),
+            (Some(Existing::Query(name)), _) => (Class::Query, hash((name, forwarded))),
             (None, Some(fingerprint)) => (Class::Changed, fingerprint),
-            _ if has_records && records.is_some_and(|it| it.is_from_catalog) => (Class::Host, own.fingerprint()),
+            _ if has_records && records.is_some_and(|it| it.is_from_catalog) => (host, own.fingerprint()),
             _ => (Class::Other, hash((has_records, service.is_some()))),
         };
-        Self {
-            has_own_records: has_records,
-            is_unknown: !has_records && !matches!(existing, Some(Existing::Service(_))),
-            ..Self::of(call.caller(), class, subject)
+        let mut groups = Self::of(call.caller(), class, subject);
+        (groups.has_own_records, groups.is_unknown) = (has_records, !has_records && matches!(class, Class::Other));
+        // Clients that poll leave room for the questions with older answers.
+        if exchange.is_some_and(Exchange::is_recent) {
+            let [_, (_, class_weight), _] = &mut groups.levels;
+            *class_weight = *class_weight * 2 / 3;
         }
+        groups
     }
 
     fn of(caller: CallerKey, class: Class, subject: u64) -> Self {
-        // A team alone gets about 70 % of a limit. Each class has room for six full subjects, or for all its subjects.
+        // A team alone gets 75 % of a limit. Each class has room for six full subjects, or for all its subjects.
         let (weight, subject_weight) = match class {
-            Class::Team(_) => (18, 3),
-            Class::Changed | Class::Empty(_) | Class::Host => (6, 1),
+            Class::Team(_) => (24, 3),
+            Class::New(_) => (9, 1),
+            Class::Changed | Class::Empty(_) | Class::Host(_) | Class::Query => (6, 1),
             Class::Other => (20, 6),
         };
         let levels = [
@@ -217,7 +230,7 @@ mod tests {
             Class::Team(1),
             Class::Changed,
             Class::Empty(1),
-            Class::Host,
+            Class::Host(1),
             Class::Other,
         ];
         for (classes, subjects, other) in [
