@@ -10,7 +10,7 @@ use quorate_consul_mapping::{
 };
 use quorate_model::{ReadableServices, Revision};
 use quorate_registry::{ReadableCatalog, domain_name::Selection};
-use tokio::{sync::Mutex, task::spawn_blocking, time::Instant};
+use tokio::{sync::RwLock, task::spawn_blocking, time::Instant};
 
 /// After a change of the catalog, an index is used for this many times as long as its creation took. So it takes at most
 /// a hundredth of a processor, and that of a small catalog is almost current.
@@ -35,7 +35,7 @@ pub(crate) struct Directory {
 }
 
 #[derive(Debug, Default)]
-struct Index(Mutex<Option<Created>>);
+struct Index(RwLock<Option<Created>>);
 
 #[derive(Debug)]
 struct Created {
@@ -84,13 +84,19 @@ impl Directory {
 
 impl Index {
     async fn recent(&self, catalog: &ReadableCatalog, create: fn(&ReadableCatalog) -> Names) -> Arc<Names> {
+        let usable = |created: Option<&Created>| {
+            let recent = created.filter(|it| it.readable == *catalog.readable())?;
+            (recent.revision >= catalog.revision() || Instant::now() < recent.usable_until)
+                .then(|| Arc::clone(&recent.names))
+        };
+        // Queries that have waited continue together. One at a time, their queue could grow as long as a flood lasts.
+        if let Some(names) = usable(self.0.read().await.as_ref()) {
+            return names;
+        }
         // Other queries wait for the new index instead of creating one each.
-        let mut created = self.0.lock().await;
-        if let Some(recent) = &*created
-            && recent.readable == *catalog.readable()
-            && (recent.revision >= catalog.revision() || Instant::now() < recent.usable_until)
-        {
-            return Arc::clone(&recent.names);
+        let mut created = self.0.write().await;
+        if let Some(names) = usable(created.as_ref()) {
+            return names;
         }
         let (started, source) = (Instant::now(), catalog.clone());
         let names = Arc::new(spawn_blocking(move || create(&source)).await.unwrap_or_default());

@@ -26,6 +26,7 @@ use super::{
     Parts, TimesToLive,
     message::{Answer, Request, Transport, has_answers},
     read_queues::ReadQueues,
+    remote_waits,
     server::CONCURRENT_QUERIES,
 };
 use exchange::Exchange;
@@ -123,10 +124,6 @@ impl Forwarder {
         !registry.is_ready() || highest > 0 && highest > registry.revision().get()
     }
 
-    pub(crate) fn has_waiting_queries(&self) -> bool {
-        self.waiting.is_used() || self.unknown_waiting.is_used()
-    }
-
     /// Forwards a query if that is due, and returns the newest response.
     pub(crate) async fn ask(
         self: &Arc<Self>,
@@ -189,6 +186,7 @@ impl Forwarder {
             }
         };
         if waiting.is_some() {
+            let _wait = remote_waits::begin();
             let _is_in_time = timeout_at(deadline, forwarding).await;
         } else {
             // Only starts the query, for later clients.
@@ -248,6 +246,8 @@ impl Forwarder {
         }
         if let Some(names) = names {
             self.names.add(range, &names);
+            // The next list of a lasting flood arrives after a pause and a request.
+            self.names.set_current_for(3 * duration.max(LIST_PAUSE));
         }
         duration
     }

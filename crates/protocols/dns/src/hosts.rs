@@ -266,16 +266,12 @@ impl Hosts {
         }
     }
 
-    pub(crate) fn has_waiting_queries(&self) -> bool {
-        self.waiting.available_permits() < WAITING_MAX
-    }
-
     /// Waits briefly for the pending lookups of names without a usable result.
     pub(crate) async fn wait(&self, wanted: &[String]) {
         let Ok(_place) = self.waiting.try_acquire() else {
             return;
         };
-        let end = Instant::now() + WAIT_MAX;
+        let (end, _wait) = (Instant::now() + WAIT_MAX, crate::remote_waits::begin());
         for name in wanted {
             let pending = self.names().get(name).and_then(|host| {
                 let is_usable = host.is_newer(OUTDATED_AGE, Instant::now());

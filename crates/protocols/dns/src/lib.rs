@@ -14,6 +14,7 @@ mod peers;
 mod read_queues;
 mod reader;
 mod records;
+mod remote_waits;
 mod resolver;
 mod rotation;
 mod server;

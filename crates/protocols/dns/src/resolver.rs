@@ -141,16 +141,6 @@ impl Resolver {
         self.ttl == ttl && self.datacenter == datacenter
     }
 
-    /// Whether any query waits for another member.
-    pub(crate) fn has_waiting_queries(&self) -> bool {
-        self.forwarder.has_waiting_queries()
-    }
-
-    /// Whether any query waits for the lookup of a host name.
-    pub(crate) fn waits_for_hosts(&self) -> bool {
-        self.hosts.has_waiting_queries()
-    }
-
     /// A random number for the order of answers.
     fn draw(&self) -> usize {
         self.random().next_u32() as usize

@@ -19,8 +19,8 @@ use crate::{
     name_list::{self, ListedName, NAMES_MAX},
 };
 
-/// The time for which a list counts as current. The state of a ready member may be as old.
-const CURRENT_FOR: Duration = Duration::from_secs(5);
+/// The longest time for which a list counts as current. The state of a ready member may be as old.
+const CURRENT_FOR_MAX: Duration = Duration::from_secs(5);
 
 /// The result of a search for [`Wanted`].
 #[derive(Debug)]
@@ -42,7 +42,7 @@ struct State {
     revision: Option<Revision>,
     /// The services that the own state was read for.
     readable: Option<ReadableServices>,
-    listed_at: Option<Instant>,
+    current_until: Option<Instant>,
     /// The next page of the lists that were too long.
     page: Option<DnsNameRange>,
     /// The beginning of the first list that was too long since the first of those pages.
@@ -76,7 +76,11 @@ impl ExistingNames {
     }
 
     pub(super) fn is_current(&self) -> bool {
-        self.state().listed_at.is_some_and(|at| at.elapsed() < CURRENT_FOR)
+        self.state().current_until.is_some_and(|end| Instant::now() < end)
+    }
+
+    pub(super) fn set_current_for(&self, time: Duration) {
+        self.state().current_until = Some(Instant::now() + time.min(CURRENT_FOR_MAX));
     }
 
     /// The revision after which the next list begins; none if the names have to be replaced.
@@ -109,7 +113,7 @@ impl ExistingNames {
                 ..range
             });
         } else if range.first_hash.is_none() {
-            (state.revision, state.listed_at) = (Some(names.revision), Some(Instant::now()));
+            state.revision = Some(names.revision);
             state.truncated_after = state.truncated_after.or(is_full.then_some(range.after));
         }
     }

@@ -187,10 +187,6 @@ impl GroupLimit {
         Some(Permit(Self(Arc::clone(&self.0)), groups))
     }
 
-    pub(super) fn is_used(&self) -> bool {
-        !self.usage().by_group.is_empty()
-    }
-
     fn usage(&self) -> MutexGuard<'_, Usage> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -1,20 +1,20 @@
 //! The queries of one connection. They are answered one after the other, but later queries overtake a query that waits
 //! for another member or for a host name (RFC 7766, 6.2.1.1).
 
-use std::{collections::VecDeque, future::pending, net::SocketAddr, pin::pin, time::Duration};
+use std::{collections::VecDeque, future::poll_fn, net::SocketAddr, pin::pin, task::Poll, time::Duration};
 
 use futures::{
     FutureExt as _, StreamExt as _,
-    future::BoxFuture,
+    future::{BoxFuture, Either},
     stream::{FusedStream, FuturesUnordered},
 };
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{IDLE_MAX, end_turn};
-use crate::{Dns, message::Transport};
+use crate::{Dns, message::Transport, remote_waits::RemoteWaits};
 
-/// The wait for a host name after which a query is overtaken. Most lookups end sooner.
-const SLOW_LOOKUP_TIME: Duration = Duration::from_millis(20);
+/// The wait after which a query is overtaken. Most lookups of host names end sooner, and keep the order.
+const OVERTAKEN_AFTER: Duration = Duration::from_millis(20);
 
 /// The bytes of unanswered queries. Above half of this, about 300 queries, further queries wait for no other member.
 const HELD_LEN_MAX: usize = 24 << 10;
@@ -32,17 +32,10 @@ pub(super) struct Pipeline<'a> {
     /// The queries that have ended while the client did not read. They run again, so that no responses pile up.
     postponed: VecDeque<Query>,
     held_len: usize,
+    waits: RemoteWaits,
     is_overtaking: bool,
-}
-
-/// Returns once the running query may be waiting for something outside of this member.
-async fn wait_until_slow(dns: &Dns) {
-    while !dns.0.has_waiting_queries() {
-        sleep(SLOW_LOOKUP_TIME).await;
-        if dns.0.waits_for_hosts() {
-            return;
-        }
-    }
+    /// After a message that gets no response, only the earlier queries are answered.
+    is_closing: bool,
 }
 
 impl<'a> Pipeline<'a> {
@@ -53,7 +46,9 @@ impl<'a> Pipeline<'a> {
             running: FuturesUnordered::new(),
             postponed: VecDeque::new(),
             held_len: 0,
+            waits: RemoteWaits::default(),
             is_overtaking: false,
+            is_closing: false,
         }
     }
 
@@ -67,33 +62,52 @@ impl<'a> Pipeline<'a> {
         messages: &mut (impl FusedStream<Item = Vec<u8>> + Unpin),
         mut begin: impl FnMut() -> Duration,
     ) -> Option<Vec<u8>> {
-        if let Some(query) = self.postponed.pop_front() {
-            self.start(query);
-        } else if self.running.is_empty() {
-            self.is_overtaking = false;
-            let message = timeout(IDLE_MAX, messages.next()).await.ok()??;
-            self.add(message, begin());
-        }
         loop {
-            let reading = async {
-                if self.held_len >= HELD_LEN_MAX {
-                    pending::<()>().await;
+            if self.running.is_empty() {
+                self.is_overtaking = false;
+                if let Some(query) = self.postponed.pop_front() {
+                    self.start(query);
+                } else if !self.is_closing {
+                    let message = timeout(IDLE_MAX, messages.next()).await.ok()??;
+                    self.add(message, begin());
                 }
+            }
+            let count = self.running.len();
+            let reading = async {
+                // Needs no waker: the waits change only when the other branch polls the queries.
+                poll_fn(|_| {
+                    if self.waits.count() >= count {
+                        Poll::Ready(())
+                    } else {
+                        Poll::Pending
+                    }
+                })
+                .await;
                 if !self.is_overtaking {
-                    wait_until_slow(self.dns).await;
+                    sleep(OVERTAKEN_AFTER).await;
                     self.is_overtaking = true;
                 }
                 end_turn().await;
-                messages.next().await
+                match self.postponed.pop_front() {
+                    Some(query) => Some(Either::Left(query)),
+                    None if self.is_closing || self.held_len >= HELD_LEN_MAX => None,
+                    None => messages.next().await.map(Either::Right),
+                }
             };
             tokio::select! {
                 biased;
                 ended = self.running.next() => {
                     let (query, response) = ended?;
                     self.held_len -= query.message.len();
-                    return response;
+                    if response.is_some() {
+                        return response;
+                    }
+                    self.is_closing = true;
                 }
-                Some(message) = reading => self.add(message, begin()),
+                Some(next) = reading => match next {
+                    Either::Left(postponed) => self.start(postponed),
+                    Either::Right(message) => self.add(message, begin()),
+                }
             }
         }
     }
@@ -125,6 +139,6 @@ impl<'a> Pipeline<'a> {
                 .await;
             (query, response)
         };
-        self.running.push(responding.boxed());
+        self.running.push(self.waits.observe(responding).boxed());
     }
 }
