@@ -14,11 +14,17 @@ use crate::{
 const WEB: &str = "WeB.service.west.consul.";
 
 /// Adds a learner, and drains one of two instances after more writes than the learner can receive during a test.
-async fn drain_beside_a_slow_learner(cluster: &mut Cluster, token: Option<&str>, settings: &[(&str, String)]) -> Proxy {
+/// With a `link`, the learner knows no other address of the leader.
+async fn drain_beside_a_slow_learner(
+    cluster: &mut Cluster,
+    link: Option<&Proxy>,
+    token: Option<&str>,
+    settings: &[(&str, String)],
+) -> Proxy {
     let proxy = Proxy::start(cluster.addresses(2).peer);
     let join = [
         "--learner".to_owned(),
-        format!("--join={}", cluster.addresses(1).peer),
+        format!("--join={}", link.map_or(cluster.addresses(1).peer, Proxy::address)),
         format!("--advertise-peer={}", proxy.address()),
     ];
     let mut environment = ProcessEnvironment::default();
@@ -69,7 +75,7 @@ async fn learner_that_is_behind_omits_a_drained_instance_and_keeps_its_own_setti
         ("QUORATE_DNS_TTL_MS", "7000".to_owned()),
         ("QUORATE_DATACENTER", "west".to_owned()),
     ];
-    let _proxy = drain_beside_a_slow_learner(&mut cluster, Some(admin.trim()), &settings).await;
+    let _proxy = drain_beside_a_slow_learner(&mut cluster, None, Some(admin.trim()), &settings).await;
 
     dns.wait_for(WEB, &["10.0.0.2"]).await;
     let mut question = query(WEB, RecordType::A);
@@ -113,7 +119,7 @@ async fn learner_that_is_behind_omits_a_drained_instance_and_keeps_its_own_setti
 async fn learner_that_is_behind_sends_eureka_clients_away_only_while_it_knows_a_quorum() {
     let mut cluster = start_leader().await;
     let settings = [("QUORATE_LISTEN_EUREKA", eureka::address(&cluster, 2).to_string())];
-    let _proxy = drain_beside_a_slow_learner(&mut cluster, None, &settings).await;
+    let _proxy = drain_beside_a_slow_learner(&mut cluster, None, None, &settings).await;
     let api = Eureka::of(&cluster, 2);
     let wait_for = async |expected| {
         eventually(READY_WITHIN, &format!("reads get {expected}"), async || {
@@ -159,7 +165,13 @@ async fn start_distant_learner() -> (Cluster, DnsClient, [Proxy; 2]) {
     let template =
         json!({"Name": "geo-", "Template": {"Type": "name_prefix_match"}, "Service": {"Service": "${name.suffix}"}});
     create_query(&cluster, &template).await;
-    let log = drain_beside_a_slow_learner(&mut cluster, None, &[("QUORATE_LISTEN_DNS", dns.0.to_string())]).await;
+    let log = drain_beside_a_slow_learner(
+        &mut cluster,
+        Some(&link),
+        None,
+        &[("QUORATE_LISTEN_DNS", dns.0.to_string())],
+    )
+    .await;
     for service in services {
         cluster.run_ok(&["deregister", &service, "--id", "a"]).await;
     }

@@ -80,7 +80,7 @@ const REFRESH_AGE: Duration = Duration::from_secs(5);
 const OUTDATED_AGE: Duration = Duration::from_secs(10);
 
 /// How long queries wait for a lookup after its start. Clients repeat a query after a second at the earliest.
-const WAIT_MAX: Duration = Duration::from_millis(500);
+pub(crate) const WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// The queries that wait for lookups. The other places stay free for other queries.
 const WAITING_MAX: usize = CONCURRENT_QUERIES / 2;

@@ -27,7 +27,7 @@ use super::{
     Parts, TimesToLive,
     directory::{Directory, NodeName},
     forwarder::{Forwarder, SHORT_LEN_MAX, WAIT_MAX, Wanted},
-    hosts::Hosts,
+    hosts::{self, Hosts},
     labels::{Labels, ReadKind},
     message::{Answer, Request, Transport},
     name::{self, Domain, Subject, reverse_address},
@@ -178,8 +178,10 @@ impl Resolver {
         source: SocketAddr,
         deadline: Instant,
     ) -> Result<Vec<u8>, Error> {
-        let first_revision = call.registry().revision();
+        let (first_revision, started) = (call.registry().revision(), Instant::now());
         let mut own = self.answer(call, request).await?;
+        // The own lookups may be for replaced host names, and must not use up the time for the other member.
+        let deadline = deadline + started.elapsed().min(hosts::WAIT_MAX);
         let wanted = || Wanted::of(request.query.name(), &self.datacenter, call.registry(), &self.templates);
         let other = self.forwarder.ask(call, request, source, &own, wanted, deadline).await;
         // A barrier may have passed this member meanwhile.
