@@ -65,3 +65,37 @@ async fn pipelined_queries_look_up_their_host_names_together() {
     }
     assert!(looked_up.contains("h7.test."), "{looked_up:?}");
 }
+
+#[tokio::test]
+#[ignore = "long: dns"]
+async fn client_that_reads_late_gets_each_overtaken_response_once() {
+    if !resolvers::is_isolated(
+        "connections::client_that_reads_late_gets_each_overtaken_response_once",
+        &[],
+    )
+    .await
+    {
+        return;
+    }
+    let _silent_server = UdpSocket::bind("127.0.0.1:53").await.unwrap();
+    let (cluster, mut queries) = (start(1, "").await, Vec::new());
+    register(&cluster, "slow", "a", "host.test", 80, &[]).await;
+    register_all(&cluster, "large", (1..1_500).map(|port| ([10, 0, 0, 1], port).into())).await;
+    for id in 0..200 {
+        let service = if id < 5 { "slow" } else { "large" };
+        let mut question = query(&format!("{service}.service.quorate."), RecordType::SRV);
+        question.metadata.id = id;
+        queries.extend(framed(&question));
+    }
+    let mut connection = TcpStream::connect(DnsClient::of(&cluster, 1).0).await.unwrap();
+    connection.write_all(&queries).await.unwrap();
+    connection.shutdown().await.unwrap();
+    // The first queries end while the socket is full.
+    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+    let mut ids = BTreeSet::new();
+    for _ in 0..200 {
+        ids.insert(receive(&mut connection).await.metadata.id);
+    }
+    assert_eq!(ids, (0..200).collect());
+    assert_eq!(connection.read(&mut [0]).await.unwrap(), 0);
+}
