@@ -13,6 +13,9 @@ use crate::{
 
 const WEB: &str = "WeB.service.west.consul.";
 
+/// A flood takes most of a processor from an unoptimized member, whose queries time out if it gets less.
+static FLOOD: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
 /// Adds a learner, and drains one of two instances after more writes than the learner can receive during a test.
 /// With a `link`, the learner knows no other address of the leader.
 async fn drain_beside_a_slow_learner(
@@ -182,6 +185,7 @@ async fn start_distant_learner() -> (Cluster, DnsClient, [Proxy; 2]) {
 #[tokio::test]
 #[ignore = "long: dns"]
 async fn invented_names_leave_forwarding_to_the_other_queries_of_their_address() {
+    let _turn = FLOOD.lock().await;
     let (_cluster, dns, [link, _log]) = start_distant_learner().await;
     link.set(Direction::ToClient, TrafficMode::Delayed(Duration::from_millis(250)));
     let client = TcpStream::connect(dns.0).await.unwrap().local_addr().unwrap();
@@ -239,6 +243,7 @@ async fn repeat_invented_names(dns: DnsClient) {
 #[tokio::test]
 #[ignore = "long: dns"]
 async fn new_names_resolve_beside_repeated_invented_names_of_their_address() {
+    let _turn = FLOOD.lock().await;
     let (cluster, dns, [link, _log]) = start_distant_learner().await;
     link.set(Direction::ToClient, TrafficMode::Delayed(Duration::from_millis(500)));
     let asking = async {

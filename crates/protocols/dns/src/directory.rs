@@ -2,15 +2,23 @@
 //!
 //! An index that follows each change would cost every member time and memory. These are created when a query needs one.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
 
+use futures::{
+    FutureExt as _,
+    future::{BoxFuture, Shared},
+};
 use quorate_consul_mapping::{
     attributes::{self, SERVICES, ServiceId},
     names,
 };
 use quorate_model::{ReadableServices, Revision};
 use quorate_registry::{ReadableCatalog, domain_name::Selection};
-use tokio::{sync::RwLock, task::spawn_blocking, time::Instant};
+use tokio::{task::spawn_blocking, time::Instant};
 
 /// After a change of the catalog, an index is used for this many times as long as its creation took. So it takes at most
 /// a hundredth of a processor, and that of a small catalog is almost current.
@@ -35,14 +43,14 @@ pub(crate) struct Directory {
 }
 
 #[derive(Debug, Default)]
-struct Index(RwLock<Option<Created>>);
+struct Index(Mutex<Option<Created>>);
 
 #[derive(Debug)]
 struct Created {
-    names: Arc<Names>,
+    /// With the time until which the names are usable after a change of the catalog.
+    names: Shared<BoxFuture<'static, (Arc<Names>, Instant)>>,
     revision: Revision,
     readable: ReadableServices,
-    usable_until: Instant,
 }
 
 /// What a name is among the nodes.
@@ -83,30 +91,38 @@ impl Directory {
 // === impl Index ===
 
 impl Index {
-    async fn recent(&self, catalog: &ReadableCatalog, create: fn(&ReadableCatalog) -> Names) -> Arc<Names> {
-        let usable = |created: Option<&Created>| {
-            let recent = created.filter(|it| it.readable == *catalog.readable())?;
-            (recent.revision >= catalog.revision() || Instant::now() < recent.usable_until)
-                .then(|| Arc::clone(&recent.names))
-        };
-        // Queries that have waited continue together. One at a time, their queue could grow as long as a flood lasts.
-        if let Some(names) = usable(self.0.read().await.as_ref()) {
-            return names;
-        }
-        // Other queries wait for the new index instead of creating one each.
-        let mut created = self.0.write().await;
-        if let Some(names) = usable(created.as_ref()) {
-            return names;
-        }
-        let (started, source) = (Instant::now(), catalog.clone());
-        let names = Arc::new(spawn_blocking(move || create(&source)).await.unwrap_or_default());
-        *created = Some(Created {
-            names: Arc::clone(&names),
-            revision: catalog.revision(),
-            readable: catalog.readable().clone(),
-            usable_until: Instant::now() + AGE_MAX.min(started.elapsed() * AGE_FACTOR),
+    /// Queries share the creation of an index, and continue together. In the queue of a lock, a flood would pile up.
+    fn recent(
+        &self,
+        catalog: &ReadableCatalog,
+        create: fn(&ReadableCatalog) -> Names,
+    ) -> impl Future<Output = Arc<Names>> {
+        let mut created = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        created.take_if(|it| {
+            let has_expired = || {
+                it.names
+                    .clone()
+                    .now_or_never()
+                    .is_some_and(|(_, until)| until <= Instant::now())
+            };
+            it.readable != *catalog.readable() || it.revision < catalog.revision() && has_expired()
         });
-        names
+        let created = created.get_or_insert_with(|| {
+            let (started, source) = (Instant::now(), catalog.clone());
+            let creating = spawn_blocking(move || {
+                let names = Arc::new(create(&source));
+                (names, Instant::now() + AGE_MAX.min(started.elapsed() * AGE_FACTOR))
+            });
+            Created {
+                names: creating
+                    .map(move |it| it.unwrap_or((Arc::default(), started)))
+                    .boxed()
+                    .shared(),
+                revision: catalog.revision(),
+                readable: catalog.readable().clone(),
+            }
+        });
+        created.names.clone().map(|(names, _)| names)
     }
 }
 
