@@ -2,6 +2,8 @@
 
 use std::{fs, time::Duration};
 
+use futures::future::select_all;
+use hickory_proto::rr::rdata::opt::EdnsOption;
 use quorate_tests::{Direction, ProcessEnvironment, Proxy, TrafficMode};
 use tokio::time::{interval, sleep};
 
@@ -17,7 +19,7 @@ const WEB: &str = "WeB.service.west.consul.";
 static FLOOD: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 /// Adds a learner, and drains one of two instances after more writes than the learner can receive during a test.
-/// With a `link`, the learner knows no other address of the leader.
+/// With a `link`, the learner knows no other address of the leader. The learner has at most 160 DNS connections.
 async fn drain_beside_a_slow_learner(
     cluster: &mut Cluster,
     link: Option<&Proxy>,
@@ -30,7 +32,10 @@ async fn drain_beside_a_slow_learner(
         format!("--join={}", link.map_or(cluster.addresses(1).peer, Proxy::address)),
         format!("--advertise-peer={}", proxy.address()),
     ];
-    let mut environment = ProcessEnvironment::default();
+    let mut environment = ProcessEnvironment {
+        wrapper: ["prlimit", "--nofile=4096"].map(str::to_owned).into(),
+        ..ProcessEnvironment::default()
+    };
     let variables = settings.iter().map(|(name, value)| ((*name).to_owned(), value.into()));
     environment.variables.extend(variables);
     let learner = cluster.add_with(environment, cluster.addresses(2), &join);
@@ -359,4 +364,46 @@ async fn unknown_names_of_a_flood_neither_wait_nor_queue_behind_a_forwarded_quer
         },
     )
     .await;
+}
+
+#[tokio::test]
+#[ignore = "long: dns"]
+async fn busy_connections_of_an_address_leave_forwarding_to_its_other_services() {
+    let _turn = FLOOD.lock().await;
+    let (_cluster, dns, [link, _log]) = start_distant_learner().await;
+    link.set(Direction::ToClient, TrafficMode::Delayed(Duration::from_millis(500)));
+    let (busy, mut connections) = (framed(&query("s0.service.consul.", RecordType::A)), Vec::new());
+    for _ in 0..130 {
+        connections.push(TcpStream::connect(dns.0).await.unwrap());
+    }
+    for connection in &mut connections {
+        connection.write_all(&busy).await.unwrap();
+    }
+    let (first, ..) = select_all(connections.iter_mut().map(|it| Box::pin(receive(it)))).await;
+    assert_eq!(answers(&first).len(), 2, "the queries beyond the share do not wait");
+    let response = dns.send_over_tcp(&query("s1.service.consul.", RecordType::A)).await;
+    assert_eq!(answers(&response), ["10.0.0.2"]);
+}
+
+#[tokio::test]
+#[ignore = "long: dns"]
+async fn long_pipeline_leaves_forwarding_to_its_other_services() {
+    let _turn = FLOOD.lock().await;
+    let (_cluster, dns, [link, _log]) = start_distant_learner().await;
+    link.set(Direction::ToClient, TrafficMode::Delayed(Duration::from_millis(500)));
+    for (busy, other, padding, count) in [(0, 1, 400, 45), (2, 3, 4_000, 8)] {
+        let [mut busy, other] = [busy, other].map(|number| query(&format!("s{number}.service.consul."), RecordType::A));
+        let mut edns = Edns::new();
+        edns.options_mut().insert(EdnsOption::Unknown(12, vec![0; padding]));
+        busy.set_edns(edns);
+        let mut connection = TcpStream::connect(dns.0).await.unwrap();
+        connection.write_all(&framed(&busy).repeat(count)).await.unwrap();
+        let mut response = receive(&mut connection).await;
+        assert_eq!(answers(&response).len(), 2, "the queries beyond the share do not wait");
+        connection.write_all(&framed(&other)).await.unwrap();
+        while response.queries != other.queries {
+            response = receive(&mut connection).await;
+        }
+        assert_eq!(answers(&response), ["10.0.0.2"], "beside {padding} bytes of padding");
+    }
 }

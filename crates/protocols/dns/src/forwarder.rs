@@ -37,7 +37,7 @@ use peer_choice::PeerChoice;
 pub(crate) use wanted::Wanted;
 
 /// How long a client waits for the other member. The least patient clients give up after a second.
-pub(crate) const WAIT_MAX: Duration = Duration::from_millis(800);
+const WAIT_MAX: Duration = Duration::from_millis(800);
 
 /// The timeout of a forwarded query. A response that is too late for its client serves the next client.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
@@ -47,6 +47,9 @@ const WAITING_MAX: usize = CONCURRENT_QUERIES / 2;
 
 /// The same for names that the current list lacks. Each takes a place at its resolver too, of which dnsmasq has 150.
 const UNKNOWN_WAITING_MAX: usize = 64;
+
+/// The queries that wait although their [`Room`] is scarce: a fifth of the lowest limit of TCP connections.
+pub(crate) const SCARCE_WAITING_MAX: usize = 32;
 
 /// A short response fits into one packet.
 pub(crate) const SHORT_LEN_MAX: usize = 1_232;
@@ -72,6 +75,29 @@ const CACHE_LEN_MAX: usize = 32 << 20;
 /// The result of [`Request::canonical`], and whether the client uses TCP.
 type Question = (Vec<u8>, bool);
 
+/// The room for further waiting queries, in a TCP connection or in the listener.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Room {
+    Exhausted,
+    /// The teams share the rest.
+    Scarce,
+    Ample,
+}
+
+/// How a query may wait for the other member.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Wait {
+    pub(crate) deadline: Instant,
+    room: Room,
+}
+
+impl Wait {
+    pub(crate) fn begin(room: Room) -> Self {
+        let deadline = Instant::now() + WAIT_MAX;
+        Self { deadline, room }
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Forwarder {
     tasks: Tasks,
@@ -79,6 +105,7 @@ pub(crate) struct Forwarder {
     datacenter: String,
     waiting: GroupLimit,
     unknown_waiting: GroupLimit,
+    scarce_waiting: GroupLimit,
     short_slots: GroupLimit,
     long_queued: GroupLimit,
     /// Only one question of each group waits in the queue of the next larger group, so that the groups take turns.
@@ -104,6 +131,7 @@ impl Forwarder {
             datacenter: parts.datacenter.clone(),
             waiting: GroupLimit::new(WAITING_MAX),
             unknown_waiting: GroupLimit::new(UNKNOWN_WAITING_MAX),
+            scarce_waiting: GroupLimit::new(SCARCE_WAITING_MAX),
             short_slots: GroupLimit::new(SHORT_SLOTS),
             long_queued: GroupLimit::new(LONG_QUEUED_MAX),
             long_queues: ReadQueues::new(),
@@ -132,7 +160,7 @@ impl Forwarder {
         client: SocketAddr,
         own_answer: &Answer,
         wanted: impl Fn() -> Wanted,
-        deadline: Instant,
+        wait: Wait,
     ) -> Option<DnsResponse> {
         let (registry, question) = (
             call.registry(),
@@ -152,9 +180,14 @@ impl Forwarder {
             return known()?.newest();
         }
         let is_current = known().is_some_and(|exchange| exchange.is_current(own));
-        let waiting = (!is_current)
-            .then(&mut groups)
-            .and_then(|groups| self.acquire_waiting(registry, groups));
+        let waiting = (!is_current).then(&mut groups).and_then(|groups| {
+            let scarce = match wait.room {
+                Room::Exhausted => return None,
+                Room::Scarce => Some(self.acquire(&self.scarce_waiting, registry, groups)?),
+                Room::Ample => None,
+            };
+            Some((scarce, self.acquire_waiting(registry, groups)?))
+        });
         let forwarding = async {
             while known().is_none_or(|exchange| exchange.is_due(own)) {
                 let Some(slot) = self.acquire(&self.short_slots, registry, groups()) else {
@@ -187,7 +220,7 @@ impl Forwarder {
         };
         if waiting.is_some() {
             let _wait = remote_waits::begin();
-            let _is_in_time = timeout_at(deadline, forwarding).await;
+            let _is_in_time = timeout_at(wait.deadline, forwarding).await;
         } else {
             // Only starts the query, for later clients.
             forwarding.now_or_never();

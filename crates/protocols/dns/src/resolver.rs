@@ -26,7 +26,7 @@ use tokio::{sync::OwnedMutexGuard, time::Instant};
 use super::{
     Parts, TimesToLive,
     directory::{Directory, NodeName},
-    forwarder::{Forwarder, SHORT_LEN_MAX, WAIT_MAX, Wanted},
+    forwarder::{Forwarder, Room, SHORT_LEN_MAX, Wait, Wanted},
     hosts::{self, Hosts},
     labels::{Labels, ReadKind},
     message::{Answer, Request, Transport},
@@ -146,12 +146,12 @@ impl Resolver {
         self.random().next_u32() as usize
     }
 
-    /// The response to a query of the client at `source`. `deadline` shortens a wait for another member.
+    /// The response to a query of the client at `source`. `wait` defaults to a full wait from now.
     pub(crate) async fn respond(
         self: &Arc<Self>,
         request: &Request<'_>,
         source: SocketAddr,
-        deadline: Option<Instant>,
+        wait: Option<Wait>,
     ) -> Vec<u8> {
         let connection = ClientConnection::from(source);
         let operation = reverse_address(request.query.name()).map_or(QUERY, |_| REVERSE_QUERY);
@@ -160,8 +160,8 @@ impl Resolver {
             let call = self.gateway.admit(operation, credentials, Some(TIMEOUT)).await?;
             let handler = async {
                 if self.forwarder.is_needed(call.registry()) {
-                    let deadline = deadline.unwrap_or_else(|| Instant::now() + WAIT_MAX);
-                    return Box::pin(self.newest_response(&call, request, source, deadline)).await;
+                    let wait = wait.unwrap_or_else(|| Wait::begin(Room::Ample));
+                    return Box::pin(self.newest_response(&call, request, source, wait)).await;
                 }
                 Ok(request.respond(&self.answer(&call, request).await?, self.draw()))
             };
@@ -176,14 +176,14 @@ impl Resolver {
         call: &Call,
         request: &Request<'_>,
         source: SocketAddr,
-        deadline: Instant,
+        mut wait: Wait,
     ) -> Result<Vec<u8>, Error> {
         let (first_revision, started) = (call.registry().revision(), Instant::now());
         let mut own = self.answer(call, request).await?;
         // The own lookups may be for replaced host names, and must not use up the time for the other member.
-        let deadline = deadline + started.elapsed().min(hosts::WAIT_MAX);
+        wait.deadline += started.elapsed().min(hosts::WAIT_MAX);
         let wanted = || Wanted::of(request.query.name(), &self.datacenter, call.registry(), &self.templates);
-        let other = self.forwarder.ask(call, request, source, &own, wanted, deadline).await;
+        let other = self.forwarder.ask(call, request, source, &own, wanted, wait).await;
         // A barrier may have passed this member meanwhile.
         let revision = call.registry().revision();
         if revision != first_revision {

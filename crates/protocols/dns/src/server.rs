@@ -6,10 +6,10 @@ use std::{
 };
 
 use futures::{FutureExt as _, StreamExt as _, future::ready, stream::BoxStream};
-use tokio::time::Instant;
 
 use super::{
     Dns,
+    forwarder::Wait,
     message::{Rejected, Request, Transport},
 };
 
@@ -49,11 +49,11 @@ impl Dns {
         message: &[u8],
         transport: Transport,
         source: SocketAddr,
-        deadline: Option<Instant>,
+        wait: Option<Wait>,
     ) -> Option<Vec<u8>> {
         let responding = async {
             match Request::parse(message, transport) {
-                Ok(request) => Some(self.0.respond(&request, source, deadline).await),
+                Ok(request) => Some(self.0.respond(&request, source, wait).await),
                 Err(Rejected::Response(response)) => Some(response),
                 Err(Rejected::Silence) => None,
             }

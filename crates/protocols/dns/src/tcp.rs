@@ -13,14 +13,14 @@ use futures::{
     future::{AbortHandle, Abortable},
     stream::{FuturesUnordered, unfold},
 };
-use quorate_registry::{CallerKey, CallerLimit, Shares};
+use quorate_registry::{CallerLimit, Shares};
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader, split},
     task::yield_now,
     time::{sleep, timeout},
 };
 
-use super::{Dns, QUERY_LEN_MAX, forwarder::WAIT_MAX};
+use super::{Dns, QUERY_LEN_MAX};
 use connections::Connections;
 use pipeline::Pipeline;
 
@@ -133,7 +133,8 @@ impl TcpServer {
             loop {
                 let begin = || {
                     entry.set_busy(true);
-                    self.wait_max(caller)
+                    // Some connections have to stay idle, or new connections would evict the queries that wait.
+                    self.open.room_for(caller)
                 };
                 let Some(response) = pipeline.next_response(&mut queries, begin).await else {
                     return;
@@ -155,15 +156,6 @@ impl TcpServer {
         };
         if Abortable::new(serving, registration).await.is_err() {
             self.reports.report(caller);
-        }
-    }
-
-    /// Some connections have to stay idle, or new connections would evict the queries that wait.
-    fn wait_max(&self, caller: CallerKey) -> Duration {
-        if self.open.is_crowded_by(caller) {
-            Duration::ZERO
-        } else {
-            WAIT_MAX
         }
     }
 }

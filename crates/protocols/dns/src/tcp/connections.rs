@@ -12,6 +12,8 @@ use std::{
 use futures::future::AbortHandle;
 use quorate_registry::CallerKey;
 
+use crate::forwarder::{Room, SCARCE_WAITING_MAX};
+
 /// A limited set of connections. At the limit, the address with the most connections loses the least recently used one.
 #[derive(Debug)]
 pub(super) struct Connections {
@@ -76,11 +78,17 @@ impl Connections {
         self.len_max.saturating_sub(self.state().len)
     }
 
-    /// Whether most connections are busy, and the caller has more connections than are not busy.
-    pub(super) fn is_crowded_by(&self, caller: CallerKey) -> bool {
+    /// The room is scarce if most connections are busy, and the caller has more connections than would stay idle.
+    /// The room is never exhausted: after a burst, all connections are busy with queries that need not wait.
+    pub(super) fn room_for(&self, caller: CallerKey) -> Room {
         let state = self.state();
         let left = self.len_max.saturating_sub(state.busy);
-        state.busy > left && state.by_caller.get(&caller).is_some_and(|own| own.len() > left)
+        let own = state.by_caller.get(&caller).map_or(0, BTreeMap::len);
+        if state.busy > left && own + SCARCE_WAITING_MAX > left {
+            Room::Scarce
+        } else {
+            Room::Ample
+        }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -169,6 +177,20 @@ mod tests {
         open.extend([add(0), add(0), add(39)]);
         let closed: Vec<_> = (0..open.len()).filter(|index| open[*index].1.is_aborted()).collect();
         assert_eq!(closed, [2, 3, 4]);
+    }
+
+    #[test]
+    fn room_shrinks_first_for_the_address_that_keeps_connections_busy() {
+        let (connections, mut open) = (Connections::new(160), Vec::new());
+        let [busy, quiet] = [1, 2].map(|host| CallerKey::from(IpAddr::from([10, 0, 0, host])));
+        for (count, room) in [(80, Room::Ample), (81, Room::Scarce), (128, Room::Scarce)] {
+            open.resize_with(count, || {
+                let mut entry = connections.add(busy, AbortHandle::new_pair().0);
+                entry.set_busy(true);
+                entry
+            });
+            assert_eq!([busy, quiet].map(|it| connections.room_for(it)), [room, Room::Ample]);
+        }
     }
 
     #[test]

@@ -8,21 +8,28 @@ use futures::{
     future::{BoxFuture, Either},
     stream::{FusedStream, FuturesUnordered},
 };
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 use super::{IDLE_MAX, end_turn};
-use crate::{Dns, message::Transport, remote_waits::RemoteWaits};
+use crate::{
+    Dns,
+    forwarder::{Room, Wait},
+    message::Transport,
+    remote_waits::RemoteWaits,
+};
 
 /// The wait after which a query is overtaken. Most lookups of host names end sooner, and keep the order.
 const OVERTAKEN_AFTER: Duration = Duration::from_millis(20);
 
-/// The bytes of unanswered queries. Above half of this, about 300 queries, further queries wait for no other member.
+/// The bytes of unanswered queries. Above half of this, about 300 queries, the room is scarce.
 const HELD_LEN_MAX: usize = 24 << 10;
+
+/// Only queries up to this length wait in the last quarter of [`HELD_LEN_MAX`], which they are too few to fill.
+const SHORT_QUERY_LEN_MAX: usize = 128;
 
 struct Query {
     message: Vec<u8>,
-    /// The end of its wait for another member.
-    deadline: Instant,
+    wait: Wait,
 }
 
 pub(super) struct Pipeline<'a> {
@@ -56,11 +63,11 @@ impl<'a> Pipeline<'a> {
         self.held_len > 0
     }
 
-    /// None if the connection has to be closed. `begin` returns how long a new query may wait for another member.
+    /// None if the connection has to be closed. `begin` returns the room of the listener for a new query.
     pub(super) async fn next_response(
         &mut self,
         messages: &mut (impl FusedStream<Item = Vec<u8>> + Unpin),
-        mut begin: impl FnMut() -> Duration,
+        mut begin: impl FnMut() -> Room,
     ) -> Option<Vec<u8>> {
         loop {
             if self.running.is_empty() {
@@ -124,18 +131,24 @@ impl<'a> Pipeline<'a> {
         }
     }
 
-    fn add(&mut self, message: Vec<u8>, wait_max: Duration) {
+    fn add(&mut self, message: Vec<u8>, listener_room: Room) {
         self.held_len += message.len();
-        let may_wait = self.held_len <= HELD_LEN_MAX / 2;
-        let deadline = Instant::now() + if may_wait { wait_max } else { Duration::ZERO };
-        self.start(Query { message, deadline });
+        let room = if self.held_len <= HELD_LEN_MAX / 2 {
+            Room::Ample
+        } else if self.held_len <= HELD_LEN_MAX / 4 * 3 || message.len() <= SHORT_QUERY_LEN_MAX {
+            Room::Scarce
+        } else {
+            Room::Exhausted
+        };
+        let wait = Wait::begin(room.min(listener_room));
+        self.start(Query { message, wait });
     }
 
     fn start(&mut self, query: Query) {
         let (dns, source) = (self.dns, self.source);
         let responding = async move {
             let response = dns
-                .respond(&query.message, Transport::Tcp, source, Some(query.deadline))
+                .respond(&query.message, Transport::Tcp, source, Some(query.wait))
                 .await;
             (query, response)
         };
