@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod connections;
+mod floods;
 mod lag;
 pub(crate) mod resolvers;
 mod rules;

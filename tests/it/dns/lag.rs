@@ -149,6 +149,11 @@ async fn create_query(cluster: &Cluster, query: &serde_json::Value) {
 /// A leader with the instances `a` and `b` of `web` and `s0` to `s9`, and a learner that lacks the removals of `a`.
 /// Both have the template `geo-`, and the drained service `down`. The first proxy carries the forwarded queries.
 async fn start_distant_learner() -> (Cluster, DnsClient, [Proxy; 2]) {
+    start_distant_learner_with(1).await
+}
+
+/// The same with services from `u0` on, which only have the instance `b`.
+async fn start_distant_learner_with(unchanged: usize) -> (Cluster, DnsClient, [Proxy; 2]) {
     let mut cluster = Cluster::empty();
     let (dns, link) = (DnsClient::of(&cluster, 2), Proxy::start(cluster.addresses(1).peer));
     let consul = format!("--listen-consul={}", consul::address(&cluster, 1));
@@ -164,6 +169,12 @@ async fn start_distant_learner() -> (Cluster, DnsClient, [Proxy; 2]) {
     for service in services.clone().chain(["web".to_owned()]) {
         register(&cluster, &service, "a", "10.0.0.1", 80, &[]).await;
         register(&cluster, &service, "b", "10.0.0.2", 80, &[]).await;
+    }
+    let endpoints = json!([{"address": "10.0.0.2", "port": 80}]);
+    let item = |number| json!({"register": {"service": format!("u{number}"), "id": "b", "endpoints": endpoints}});
+    for items in (0..unchanged).map(item).collect::<Vec<_>>().chunks(500) {
+        let (api, batch) = (HttpApi::of(cluster.member(1)), json!({"items": items}));
+        api.send("POST", "/v1/batch", batch.to_string()).await.ok();
     }
     register(&cluster, "down", "a", "10.0.0.4", 80, &[]).await;
     HttpApi::of(cluster.member(1))
@@ -380,7 +391,7 @@ async fn busy_connections_of_an_address_leave_forwarding_to_its_other_services()
         connection.write_all(&busy).await.unwrap();
     }
     let (first, ..) = select_all(connections.iter_mut().map(|it| Box::pin(receive(it)))).await;
-    assert_eq!(answers(&first).len(), 2, "the queries beyond the share do not wait");
+    assert_eq!(first.metadata.response_code, ResponseCode::ServFail, "beyond the share");
     let response = dns.send_over_tcp(&query("s1.service.consul.", RecordType::A)).await;
     assert_eq!(answers(&response), ["10.0.0.2"]);
 }
@@ -399,11 +410,54 @@ async fn long_pipeline_leaves_forwarding_to_its_other_services() {
         let mut connection = TcpStream::connect(dns.0).await.unwrap();
         connection.write_all(&framed(&busy).repeat(count)).await.unwrap();
         let mut response = receive(&mut connection).await;
-        assert_eq!(answers(&response).len(), 2, "the queries beyond the share do not wait");
+        assert_eq!(
+            response.metadata.response_code,
+            ResponseCode::ServFail,
+            "beyond the share"
+        );
         connection.write_all(&framed(&other)).await.unwrap();
         while response.queries != other.queries {
             response = receive(&mut connection).await;
         }
         assert_eq!(answers(&response), ["10.0.0.2"], "beside {padding} bytes of padding");
     }
+}
+
+#[tokio::test]
+#[ignore = "long: dns"]
+async fn unchanged_services_leave_forwarding_to_the_changed_services_of_their_team() {
+    let (_cluster, dns, [link, _log]) = start_distant_learner_with(600).await;
+    link.set(Direction::ToClient, TrafficMode::Delayed(Duration::from_millis(500)));
+    let names = (0..600).map(|number| format!("u{number}"));
+    let names = names.chain((0..10).map(|number| format!("s{number}")));
+    let queries = names.flat_map(|name| framed(&query(&format!("{name}.service.consul."), RecordType::A)));
+    let mut connection = TcpStream::connect(dns.0).await.unwrap();
+    connection.write_all(&queries.collect::<Vec<_>>()).await.unwrap();
+    for _ in 0..610 {
+        let response = receive(&mut connection).await;
+        assert_eq!(answers(&response), ["10.0.0.2"], "{response}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "long: dns"]
+async fn query_during_a_pause_of_a_member_omits_a_removed_instance() {
+    let cluster = start(3, "").await;
+    register(&cluster, "web", "a", "10.0.0.1", 80, &[]).await;
+    register(&cluster, "web", "b", "10.0.0.2", 80, &[]).await;
+    let (dns, name) = (DnsClient::of(&cluster, 3), "web.service.quorate.");
+    dns.wait_for(name, &["10.0.0.1", "10.0.0.2"]).await;
+    cluster.member(3).pause_and_wait().await;
+    sleep(Duration::from_secs(3)).await;
+    HttpApi::of(cluster.member(1))
+        .send("DELETE", "/v1/services/web/instances/a", "")
+        .await
+        .ok();
+    sleep(Duration::from_secs(7)).await;
+    let resuming = async {
+        sleep(Duration::from_millis(100)).await;
+        cluster.member(3).resume();
+    };
+    let ((_, found), ()) = tokio::join!(dns.ask(name, RecordType::A), resuming);
+    assert_eq!(found, ["10.0.0.2"]);
 }

@@ -2,6 +2,7 @@
 //!
 //! A slow link may be the reason why this member is behind, so the responses have to leave room for the log.
 
+mod comparison;
 mod exchange;
 mod existing_names;
 mod groups;
@@ -18,22 +19,26 @@ use std::{
 };
 
 use futures::{FutureExt as _, future::join};
-use quorate_gateway::{Call, ResponseCache};
+use quorate_gateway::{Call, Error, Reason, ResponseCache};
+use quorate_model::MemberId;
 use quorate_registry::{CallerRegistry, DnsNameRange, DnsNames, DnsQuery, DnsResponse, Sender, TaskPolicy, Tasks};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::{
     Parts, TimesToLive,
+    digests::TABLE_RANGE,
     message::{Answer, Request, Transport, has_answers},
     read_queues::ReadQueues,
     remote_waits,
     server::CONCURRENT_QUERIES,
 };
+use comparison::Comparison;
 use exchange::Exchange;
 use existing_names::ExistingNames;
-use groups::{GroupLimit, Groups, Permit};
+use groups::{Groups, Permit};
 use peer_choice::PeerChoice;
 
+pub(crate) use groups::GroupLimit;
 pub(crate) use wanted::Wanted;
 
 /// How long a client waits for the other member. The least patient clients give up after a second.
@@ -42,7 +47,10 @@ const WAIT_MAX: Duration = Duration::from_millis(800);
 /// The timeout of a forwarded query. A response that is too late for its client serves the next client.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The queries that wait. Further queries get the newest answer at once, so that no query is dropped for lack of room.
+/// How long a confirmed answer is usable if no newer answer arrives. The state of a ready member may be about as old.
+const USABLE_FOR: Duration = Duration::from_secs(6);
+
+/// The queries that wait. Further queries get their response at once, so that no query is dropped for lack of room.
 const WAITING_MAX: usize = CONCURRENT_QUERIES / 2;
 
 /// The same for names that the current list lacks. Each takes a place at its resolver too, of which dnsmasq has 150.
@@ -63,11 +71,14 @@ const PAUSE_FACTOR: u32 = 3;
 /// The questions that wait for the slot for long responses: minutes of work for a slow link.
 const LONG_QUEUED_MAX: usize = 256;
 
-/// The interval at which a query checks for a free slot.
-const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// The interval at which a query checks for a free slot, or for a member to ask.
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The shortest pause between two lists of new names. Each list makes the other member visit all instances.
 const LIST_PAUSE: Duration = Duration::from_millis(500);
+
+/// The same for tables of digests.
+const TABLE_PAUSE: Duration = Duration::from_millis(1_500);
 
 /// The memory of each cache: about 30,000 short responses.
 const CACHE_LEN_MAX: usize = 32 << 20;
@@ -116,6 +127,7 @@ pub(crate) struct Forwarder {
     /// The exchanges with a changed answer, which a flood of invented names would push out of `exchanges`.
     changed: ResponseCache<Question, Option<Sender>, Exchange>,
     names: ExistingNames,
+    comparison: Comparison,
     page_slot: tokio::sync::Mutex<()>,
     list_slot: Arc<tokio::sync::Mutex<()>>,
     /// The highest revision of all responses; 0 before the first response.
@@ -139,6 +151,7 @@ impl Forwarder {
             exchanges: ResponseCache::new(CACHE_LEN_MAX),
             changed: ResponseCache::new(CACHE_LEN_MAX),
             names: ExistingNames::default(),
+            comparison: Comparison::default(),
             page_slot: tokio::sync::Mutex::default(),
             list_slot: Arc::default(),
             highest_revision: AtomicU64::new(0),
@@ -152,7 +165,16 @@ impl Forwarder {
         !registry.is_ready() || highest > 0 && highest > registry.revision().get()
     }
 
-    /// Forwards a query if that is due, and returns the newest response.
+    /// The member that gets the forwarded queries; none if this member is ready, or reaches no quorum.
+    pub(crate) fn peer(&self, registry: &CallerRegistry) -> Option<MemberId> {
+        if registry.is_ready() {
+            return None;
+        }
+        self.peer.current(|| registry.peers_with_quorum())
+    }
+
+    /// Forwards a query if that is due, and returns the newest response. Fails if the answer may contain a removed
+    /// instance although the other member responds.
     pub(crate) async fn ask(
         self: &Arc<Self>,
         call: &Call,
@@ -161,26 +183,31 @@ impl Forwarder {
         own_answer: &Answer,
         wanted: impl Fn() -> Wanted,
         wait: Wait,
-    ) -> Option<DnsResponse> {
-        let (registry, question) = (
-            call.registry(),
-            (request.canonical(), request.transport() == Transport::Tcp),
-        );
+    ) -> Result<Option<DnsResponse>, Error> {
+        let registry = call.registry();
+        let question = (request.canonical(), request.transport() == Transport::Tcp);
         let (sender, own) = (registry.identity_for_peers(), own_answer.fingerprint());
         let known = || self.known(&question, sender);
+        let newer = || known()?.newest().filter(|it| it.revision > registry.revision());
+        if self.peer(registry).is_none() {
+            return Ok(newer());
+        }
+        self.keep_comparing(registry);
+        let instances = (own_answer.records.as_deref()).filter(|it| it.service.is_some() && !it.is_empty());
+        let is_confirmed = || instances.is_some_and(|it| self.comparison.confirms(registry, it)) && newer().is_none();
         let mut classified: Option<(usize, Groups)> = None;
         let mut groups = || {
+            if is_confirmed() {
+                return Groups::of_confirmed(call, own_answer);
+            }
             let count = self.names.count();
             classified.take_if(|(earlier_count, _)| *earlier_count != count);
             let (kind, find) = (request.query.query_type(), || self.names.find(&wanted()));
             let classify = || (count, Groups::new(call, kind, own_answer, known().as_ref(), find));
             classified.get_or_insert_with(classify).1
         };
-        if registry.is_ready() || self.peer.current(|| registry.peers_with_quorum()).is_none() {
-            return known()?.newest();
-        }
-        let is_current = known().is_some_and(|exchange| exchange.is_current(own));
-        let waiting = (!is_current).then(&mut groups).and_then(|groups| {
+        let needs_no_wait = known().is_some_and(|it| it.is_current(own)) || wait.room < Room::Ample && is_confirmed();
+        let waiting = (!needs_no_wait).then(&mut groups).and_then(|groups| {
             let scarce = match wait.room {
                 Room::Exhausted => return None,
                 Room::Scarce => Some(self.acquire(&self.scarce_waiting, registry, groups)?),
@@ -190,42 +217,99 @@ impl Forwarder {
         });
         let forwarding = async {
             while known().is_none_or(|exchange| exchange.is_due(own)) {
-                let Some(slot) = self.acquire(&self.short_slots, registry, groups()) else {
-                    sleep(CHECK_INTERVAL).await;
-                    continue;
-                };
-                let exchange = known().unwrap_or_default();
-                if let Some(known_fingerprints) = exchange.begin(own) {
-                    let query = DnsQuery {
-                        message: question.0.clone().into(),
-                        is_tcp: question.1,
-                        client,
-                        sender,
-                        ttl: self.ttl.positive,
-                        negative_ttl: self.ttl.negative,
-                        datacenter: self.datacenter.clone(),
-                        known_fingerprints,
-                        accepts_long: false,
-                    };
-                    // Stored only now, so that a flood of questions fills the cache no faster than the link allows.
-                    self.store(&query, &exchange, slot.groups());
-                    let task = Arc::clone(self).forward(registry.clone(), query, exchange, slot);
-                    self.tasks.spawn("dns-forward", TaskPolicy::Expendable, task);
+                if let Some(slot) = self.acquire(&self.short_slots, registry, groups()) {
+                    self.start(registry, &question, client, own, slot);
+                    break;
                 }
-                break;
+                if is_confirmed() {
+                    return;
+                }
+                sleep(CHECK_INTERVAL).await;
             }
             if let Some(exchange) = known() {
-                exchange.wait(WAIT_MAX).await;
+                exchange.wait().await;
             }
         };
         if waiting.is_some() {
             let _wait = remote_waits::begin();
-            let _is_in_time = timeout_at(wait.deadline, forwarding).await;
+            // A query that is forwarded at once has the full time of its exchange.
+            let _is_in_time = timeout_at(wait.deadline + CHECK_INTERVAL, forwarding).await;
         } else {
             // Only starts the query, for later clients.
             forwarding.now_or_never();
         }
-        known()?.newest()
+        let response = newer();
+        if response
+            .as_ref()
+            .map_or(instances.is_some(), |it| has_answers(&it.message))
+            && !known().is_some_and(|exchange| exchange.is_best_available(own))
+            && !is_confirmed()
+            && self.comparison.is_peer_responsive()
+            && self.peer(registry).is_some()
+        {
+            let message = "this member is behind, and could not confirm the answer: ask again, or use another member";
+            return Err(Error::new(Reason::Overloaded, message));
+        }
+        Ok(response)
+    }
+
+    /// A permit from the share of the team and the service that a name belongs to.
+    pub(crate) fn acquire_by_name(
+        self: &Arc<Self>,
+        limit: &GroupLimit,
+        call: &Call,
+        wanted: &Wanted,
+    ) -> Option<Permit> {
+        let groups = Groups::of_name(call, wanted, self.names.find(wanted));
+        self.acquire(limit, call.registry(), groups)
+    }
+
+    /// Forwards a question, unless another query has just done so.
+    fn start(
+        self: &Arc<Self>,
+        registry: &CallerRegistry,
+        question: &Question,
+        client: SocketAddr,
+        own: u64,
+        slot: Permit,
+    ) {
+        let sender = registry.identity_for_peers();
+        let exchange = self.known(question, sender).unwrap_or_default();
+        let Some(known_fingerprints) = exchange.begin(own) else {
+            return;
+        };
+        let query = DnsQuery {
+            message: question.0.clone().into(),
+            is_tcp: question.1,
+            client,
+            sender,
+            ttl: self.ttl.positive,
+            negative_ttl: self.ttl.negative,
+            datacenter: self.datacenter.clone(),
+            known_fingerprints,
+            accepts_long: false,
+        };
+        // Stored only now, so that a flood of questions fills the cache no faster than the link allows.
+        self.store(&query, &exchange, slot.groups());
+        let task = Arc::clone(self).forward(registry.clone(), query, exchange, slot);
+        self.tasks.spawn("dns-forward", TaskPolicy::Expendable, task);
+    }
+
+    /// Requests tables of digests while this member is behind and has queries.
+    fn keep_comparing(self: &Arc<Self>, registry: &CallerRegistry) {
+        if !self.comparison.note_query(registry) {
+            return;
+        }
+        let this = Arc::clone(self);
+        self.tasks.spawn("dns-digests", TaskPolicy::Expendable, async move {
+            while let Some(registry) = this.comparison.caller_for_update() {
+                let requested_at = Instant::now();
+                let (table, duration) = this.fetch_names(&registry, TABLE_RANGE).await;
+                let table = table.map(|it| it.hashes).unwrap_or_default();
+                this.comparison.update(registry, table, requested_at).await;
+                sleep(TABLE_PAUSE.max(duration * PAUSE_FACTOR)).await;
+            }
+        });
     }
 
     fn known(&self, question: &Question, sender: Option<Sender>) -> Option<Exchange> {
@@ -254,8 +338,8 @@ impl Forwarder {
         {
             let (this, registry) = (Arc::clone(self), registry.clone());
             self.tasks.spawn("dns-names", TaskPolicy::Expendable, async move {
-                let duration = this.update_names(&registry).await;
-                sleep(duration.max(LIST_PAUSE)).await;
+                let pause = this.update_names(&registry).await;
+                sleep(pause.max(LIST_PAUSE)).await;
                 drop(slot);
                 this.fetch_page(&registry).await;
             });
@@ -263,12 +347,19 @@ impl Forwarder {
         permit
     }
 
-    /// Returns the duration of the request.
+    /// Returns the pause that the update needs.
     async fn update_names(&self, registry: &CallerRegistry) -> Duration {
         let Ok(own) = registry.catalog() else {
             return Duration::ZERO;
         };
         let position = self.names.position(&own);
+        if self.peer(registry).is_none() {
+            let started = Instant::now();
+            if position.is_none() {
+                self.names.replace(own).await;
+            }
+            return started.elapsed() * PAUSE_FACTOR;
+        }
         let range = DnsNameRange {
             after: position.unwrap_or(own.revision()),
             first_hash: None,
@@ -298,7 +389,7 @@ impl Forwarder {
 
     /// Returns the names, and the duration of the request.
     async fn fetch_names(&self, registry: &CallerRegistry, range: DnsNameRange) -> (Option<DnsNames>, Duration) {
-        let (Some(peer), sent_at) = (self.peer.current(|| registry.peers_with_quorum()), Instant::now()) else {
+        let (Some(peer), sent_at) = (self.peer(registry), Instant::now()) else {
             return (None, Duration::ZERO);
         };
         let names = timeout(TIMEOUT, registry.list_dns_names(peer, range)).await;
@@ -350,8 +441,7 @@ impl Forwarder {
 
     /// Returns the response, and the pause of its slot.
     async fn send(&self, registry: &CallerRegistry, query: DnsQuery) -> (Option<DnsResponse>, Duration) {
-        let (peer, sent_at) = (self.peer.current(|| registry.peers_with_quorum()), Instant::now());
-        let Some(peer) = peer.filter(|_| !registry.is_ready()) else {
+        let (Some(peer), sent_at) = (self.peer(registry), Instant::now()) else {
             return (None, Duration::ZERO);
         };
         let response = timeout(TIMEOUT, registry.forward_dns_query(peer, query)).await;
@@ -363,6 +453,7 @@ impl Forwarder {
             Err(problem) => {
                 tracing::debug!(%peer, problem, "a forwarded DNS query has failed");
                 self.peer.note_failure(peer);
+                self.comparison.note_failure();
                 (None, sent_at.elapsed())
             }
         }

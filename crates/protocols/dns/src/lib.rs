@@ -3,6 +3,7 @@
 //! The gateway admits each query. The records of a service are encoded once, and used until it changes. There is no
 //! recursion: other names are refused.
 
+mod digests;
 mod directory;
 mod forwarder;
 mod hosts;
@@ -10,6 +11,7 @@ mod labels;
 mod message;
 mod name;
 mod name_list;
+mod pauses;
 mod peers;
 mod read_queues;
 mod reader;
@@ -24,7 +26,7 @@ mod templates;
 use std::sync::Arc;
 
 use quorate_gateway::Gateway;
-use quorate_registry::Tasks;
+use quorate_registry::{TaskPolicy, Tasks};
 use rand::rngs::StdRng;
 
 use resolver::Resolver;
@@ -71,6 +73,8 @@ pub struct Dns(Arc<Resolver>);
 impl Dns {
     /// Creates the front end.
     pub fn new(parts: Parts, hosts: Hosts) -> Self {
-        Self(Arc::new(Resolver::new(parts, hosts)))
+        let (tasks, resolver) = (parts.tasks.clone(), Resolver::new(parts, hosts));
+        tasks.spawn("dns-pauses", TaskPolicy::Expendable, resolver.pauses.clone().observe());
+        Self(Arc::new(resolver))
     }
 }

@@ -13,7 +13,9 @@ use quorate_registry::{DnsNameRange, DnsNames, DnsQueries, DnsRequest, Sender, T
 use rand::{SeedableRng as _, rngs::StdRng};
 use tokio::sync::oneshot;
 
-use super::{Hosts, Parts, QUERY, Resolver, TimesToLive, forwarder::TIMEOUT, name_list, server::CONCURRENT_QUERIES};
+use super::{
+    Hosts, Parts, QUERY, Resolver, TimesToLive, digests, forwarder::TIMEOUT, name_list, server::CONCURRENT_QUERIES,
+};
 
 /// Each combination of settings has a resolver with its own caches. Usually, all members have the same settings.
 const RESOLVERS_MAX: usize = 4;
@@ -57,8 +59,9 @@ async fn respond<T>(reply: oneshot::Sender<T>, responding: impl Future<Output = 
 }
 
 async fn list_names(gateway: &Gateway, range: DnsNameRange, sender: Option<Sender>) -> Option<DnsNames> {
-    // All members count as one caller for lists and one for pages, which wait neither for each other nor for a client.
-    let caller = Ipv4Addr::new(0, 0, 0, range.first_hash.is_some().into());
+    // All members count as one caller each for lists, pages and tables, which wait neither for each other nor for a client.
+    let is_table = range == digests::TABLE_RANGE;
+    let caller = Ipv4Addr::new(0, 0, is_table.into(), range.first_hash.is_some().into());
     let connection = ClientConnection::from(SocketAddr::from((caller, 0)));
     let admitted = gateway
         .admit(QUERY, Credentials::forwarded(&connection, sender), Some(TIMEOUT))
@@ -66,6 +69,9 @@ async fn list_names(gateway: &Gateway, range: DnsNameRange, sender: Option<Sende
     let call = admitted.ok().filter(|call| call.registry().is_ready())?;
     let listing = async {
         let (worker, catalog) = (call.worker().await?, call.registry().catalog()?);
+        if is_table {
+            return worker.run(move || digests::table_for_peer(&catalog)).await;
+        }
         worker.run(move || name_list::list_for_peer(&catalog, range)).await
     };
     call.run(listing).await.ok()

@@ -25,6 +25,7 @@ use quorate_model::{
 use quorate_registry::{CallerRegistry, InstancesVersion, ReadableCatalog, domain_name::Selection};
 
 use super::{
+    digests::Source,
     hosts::{ADDRESSES_MAX, Hosts, NAMES_OF_SERVICE_MAX},
     name::{self, Domain, Subject},
 };
@@ -490,6 +491,15 @@ impl Sources {
             self.revision.fetch_max(catalog.revision().get(), Ordering::Relaxed);
         }
         are_current
+    }
+
+    pub(crate) fn services_and_queries(&self) -> Vec<Source> {
+        let services = (self.services.iter()).map(|(namespace, service, _)| Source::service(namespace, service));
+        let queries = self
+            .queries
+            .iter()
+            .filter_map(|(_, revision)| revision.map(Source::query));
+        services.chain(queries).collect()
     }
 
     /// The approximate memory in bytes.

@@ -16,6 +16,7 @@ use quorate_model::{Address, ServiceKey};
 use rand::{Rng, seq::SliceRandom as _};
 
 use super::{
+    digests::Source,
     name::{self, Domain},
     reader::{Endpoint, used_hosts},
 };
@@ -48,6 +49,8 @@ const SECONDARY_TIMES: [u32; 3] = [3_600, 600, 86_400];
 pub(crate) struct Records {
     /// The service that the name stands for.
     pub(crate) service: Option<ServiceKey>,
+    /// The services and prepared queries that were read for the records.
+    pub(crate) sources: Vec<Source>,
     /// False if the records follow from the name alone, or from the list of members.
     pub(crate) is_from_catalog: bool,
     ttl: u32,

@@ -1,5 +1,7 @@
 //! Answers questions with the services of the registry.
 
+mod forwarding;
+
 use std::{
     collections::BTreeSet,
     net::{IpAddr, SocketAddr},
@@ -17,24 +19,23 @@ use quorate_gateway::{
     ResponseCache,
 };
 use quorate_model::{Address, Consistency, NamespaceName, Permission, Revision, ServiceAction, ServiceKey};
-use quorate_registry::{
-    CallerKey, CallerLimit, CallerRegistry, DnsQuery, DnsResponse, ReadableCatalog, Shares, domain_name::Selection,
-};
+use quorate_registry::{CallerKey, CallerLimit, CallerRegistry, ReadableCatalog, Shares, domain_name::Selection};
 use rand::{Rng as _, SeedableRng as _, rngs::SmallRng};
 use tokio::{sync::OwnedMutexGuard, time::Instant};
 
 use super::{
     Parts, TimesToLive,
     directory::{Directory, NodeName},
-    forwarder::{Forwarder, Room, SHORT_LEN_MAX, Wait, Wanted},
-    hosts::{self, Hosts},
+    forwarder::{Forwarder, GroupLimit, Wanted},
+    hosts::Hosts,
     labels::{Labels, ReadKind},
-    message::{Answer, Request, Transport},
+    message::{Answer, Request},
     name::{self, Domain, Subject, reverse_address},
+    pauses::Pauses,
     read_queues::{ReadQueues, has_backlog},
     reader::{self, Endpoint, LONG_BUDGET, Reader, ResolvedQuery, SHORT_BUDGET, Sources},
     records::{self, Records},
-    server::CONCURRENT_QUERIES,
+    server::{CONCURRENT_QUERIES, Place, RESERVED_QUERIES},
     templates::Templates,
 };
 
@@ -83,6 +84,9 @@ pub(crate) struct Resolver {
     directory: Directory,
     /// The queries over UDP in progress.
     pub(crate) datagrams: Arc<Shares>,
+    /// The same beyond the share of their address.
+    reserve: GroupLimit,
+    pub(crate) pauses: Pauses,
     /// By caller, services, and kind. Compilations of templates wait without services.
     reads: ReadQueues<(CallerKey, Vec<ServiceKey>, ReadKind)>,
     /// With the time from which they are read again.
@@ -123,6 +127,8 @@ impl Resolver {
     pub(crate) fn new(mut parts: Parts, hosts: Hosts) -> Self {
         Self {
             datagrams: parts.gateway.new_limit(CallerLimit::Requests, CONCURRENT_QUERIES),
+            reserve: GroupLimit::new(RESERVED_QUERIES),
+            pauses: Pauses::default(),
             reads: ReadQueues::new(),
             labels: ResponseCache::new(LABELS_LEN_MAX),
             templates: Templates::new(),
@@ -146,74 +152,37 @@ impl Resolver {
         self.random().next_u32() as usize
     }
 
-    /// The response to a query of the client at `source`. `wait` defaults to a full wait from now.
+    /// The response to a query of the client at `source`; none if the query is dropped.
     pub(crate) async fn respond(
         self: &Arc<Self>,
         request: &Request<'_>,
         source: SocketAddr,
-        wait: Option<Wait>,
-    ) -> Vec<u8> {
+        place: Place,
+    ) -> Option<Vec<u8>> {
         let connection = ClientConnection::from(source);
         let operation = reverse_address(request.query.name()).map_or(QUERY, |_| REVERSE_QUERY);
-        let responded = async {
-            let credentials = Credentials::of_connection(&connection);
-            let call = self.gateway.admit(operation, credentials, Some(TIMEOUT)).await?;
-            let handler = async {
-                if self.forwarder.is_needed(call.registry()) {
-                    let wait = wait.unwrap_or_else(|| Wait::begin(Room::Ample));
-                    return Box::pin(self.newest_response(&call, request, source, wait)).await;
-                }
-                Ok(request.respond(&self.answer(&call, request).await?, self.draw()))
-            };
-            call.run(handler).await
+        let failed = |error: Error| request.respond(&code(&error).into(), 0);
+        let credentials = Credentials::of_connection(&connection);
+        let call = match self.gateway.admit(operation, credentials, Some(TIMEOUT)).await {
+            Ok(call) => call,
+            Err(error) => return Some(failed(error)),
         };
-        (responded.await).unwrap_or_else(|error: Error| request.respond(&code(&error).into(), 0))
+        let _reserved = if let Place::UdpReserve = place {
+            Some((self.forwarder).acquire_by_name(&self.reserve, &call, &self.wanted(&call, request))?)
+        } else {
+            None
+        };
+        let handler = async {
+            if self.forwarder.is_needed(call.registry()) || self.pauses.is_recovering() {
+                return Box::pin(self.newest_response(&call, request, source, place.wait())).await;
+            }
+            Ok(request.respond(&self.answer(&call, request).await?, self.draw()))
+        };
+        Some(call.run(handler).await.unwrap_or_else(failed))
     }
 
-    /// The response of this member or of another member, whichever is newer.
-    async fn newest_response(
-        self: &Arc<Self>,
-        call: &Call,
-        request: &Request<'_>,
-        source: SocketAddr,
-        mut wait: Wait,
-    ) -> Result<Vec<u8>, Error> {
-        let (first_revision, started) = (call.registry().revision(), Instant::now());
-        let mut own = self.answer(call, request).await?;
-        // The own lookups may be for replaced host names, and must not use up the time for the other member.
-        wait.deadline += started.elapsed().min(hosts::WAIT_MAX);
-        let wanted = || Wanted::of(request.query.name(), &self.datacenter, call.registry(), &self.templates);
-        let other = self.forwarder.ask(call, request, source, &own, wanted, wait).await;
-        // A barrier may have passed this member meanwhile.
-        let revision = call.registry().revision();
-        if revision != first_revision {
-            own = self.answer(call, request).await?;
-        }
-        let newer = other.filter(|other| other.revision > revision && other.fingerprint != own.fingerprint());
-        let adopted = newer.and_then(|newer| request.adopt(&newer.message, self.draw()));
-        Ok(adopted.unwrap_or_else(|| request.respond(&own, self.draw())))
-    }
-
-    /// The response to a query that another member has forwarded; none if this member cannot answer now.
-    pub(crate) async fn respond_to_peer(self: &Arc<Self>, query: &DnsQuery) -> Option<DnsResponse> {
-        let transport = if query.is_tcp { Transport::Tcp } else { Transport::Udp };
-        let request = Request::parse(&query.message, transport).ok()?;
-        let connection = ClientConnection::from(query.client);
-        let credentials = Credentials::forwarded(&connection, query.sender);
-        // Also for a reverse query: the registry then refuses an invalid token, and that refusal has a revision.
-        let admitted = self.gateway.admit(QUERY, credentials, Some(TIMEOUT)).await;
-        let call = admitted.ok().filter(|call| call.registry().is_ready())?;
-        let revision = call.registry().revision();
-        let answer = call.run(self.answer(&call, &request)).await;
-        let answer = answer.unwrap_or_else(|error| code(&error).into());
-        let fingerprint = answer.fingerprint();
-        let message = (!query.known_fingerprints.contains(&fingerprint)).then(|| request.respond(&answer, self.draw()));
-        let message = message.filter(|message| query.accepts_long || message.len() <= SHORT_LEN_MAX);
-        (answer.code != ResponseCode::ServFail).then(|| DnsResponse {
-            message: message.unwrap_or_default().into(),
-            revision,
-            fingerprint,
-        })
+    fn wanted(&self, call: &Call, request: &Request<'_>) -> Wanted {
+        Wanted::of(request.query.name(), &self.datacenter, call.registry(), &self.templates)
     }
 
     /// Answers from the state of this member.
@@ -519,6 +488,7 @@ impl Resolver {
             );
         }
         (records.service, records.is_from_catalog) = (services.first().cloned(), true);
+        records.sources = reader.sources.services_and_queries();
         let (records, sources) = (Arc::new(records), reader.sources);
         let memory = records.memory() + sources.memory() + 2 * key.len();
         let version = Version {

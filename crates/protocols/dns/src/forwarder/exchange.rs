@@ -8,6 +8,8 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
+use super::{USABLE_FOR, WAIT_MAX};
+
 /// A question is forwarded once in this time, unless the own answer changes.
 const FORWARD_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -46,16 +48,20 @@ impl Exchange {
     }
 
     pub(super) fn is_current(&self, own: u64) -> bool {
-        let confirmed = self.0.borrow().confirmed;
-        confirmed.is_some_and(|(at, fingerprint)| fingerprint == own && at.elapsed() < CURRENT_FOR)
+        self.0.borrow().is_confirmed_within(CURRENT_FOR, own)
+    }
+
+    /// Whether the answer is recent, or the link has not carried a newer answer in the time that a client waits.
+    pub(super) fn is_best_available(&self, own: u64) -> bool {
+        let state = self.0.borrow();
+        let is_late = state.is_pending && state.forwarded_at.is_some_and(|at| at.elapsed() >= WAIT_MAX);
+        let has_message = state.received_at.is_some();
+        is_late || state.is_confirmed_within(USABLE_FOR, if has_message { state.own } else { own })
     }
 
     /// Whether the question has had a slot lately.
     pub(super) fn is_recent(&self) -> bool {
-        self.0
-            .borrow()
-            .forwarded_at
-            .is_some_and(|at| at.elapsed() < 2 * CURRENT_FOR)
+        self.0.borrow().forwarded_at.is_some_and(|at| at.elapsed() < USABLE_FOR)
     }
 
     /// Returns the known fingerprints if the caller has to forward the query.
@@ -87,11 +93,11 @@ impl Exchange {
         });
     }
 
-    /// Waits for the response to a pending query, until that query has the age `age_max`.
-    pub(super) async fn wait(&self, age_max: Duration) {
+    /// Waits for the response to a pending query, until that query is late.
+    pub(super) async fn wait(&self) {
         let (mut changes, forwarded_at) = (self.0.subscribe(), self.0.borrow().forwarded_at);
         if let Some(at) = forwarded_at {
-            drop(timeout_at(at + age_max, changes.wait_for(|state| !state.is_pending)).await);
+            drop(timeout_at(at + WAIT_MAX, changes.wait_for(|state| !state.is_pending)).await);
         }
     }
 
@@ -108,6 +114,10 @@ impl Exchange {
 // === impl State ===
 
 impl State {
+    fn is_confirmed_within(&self, time: Duration, own: u64) -> bool {
+        (self.confirmed).is_some_and(|(at, fingerprint)| fingerprint == own && at.elapsed() < time)
+    }
+
     fn is_due(&self, own: u64) -> bool {
         let has_lost_answer = own != self.own && self.received_at.is_none();
         !self.is_pending && (has_lost_answer || self.forwarded_at.is_none_or(|at| at.elapsed() >= FORWARD_INTERVAL))

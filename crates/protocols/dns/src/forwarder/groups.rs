@@ -6,6 +6,7 @@
 use std::{
     collections::{HashMap, hash_map::Entry},
     hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash},
+    mem::discriminant,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
@@ -13,7 +14,7 @@ use hickory_proto::rr::RecordType;
 use quorate_gateway::Call;
 use quorate_registry::CallerKey;
 
-use super::{exchange::Exchange, existing_names::Existing};
+use super::{Wanted, exchange::Exchange, existing_names::Existing};
 use crate::{message::Answer, name_list::team_of};
 
 /// A group gets no more while its use reaches the free capacity, times its weight, divided by this number.
@@ -29,6 +30,8 @@ const FIRST_PERMIT_WEIGHT: usize = 2 * ADDRESS_WEIGHT;
 enum Class {
     /// This member has records of a service of this team.
     Team(u64),
+    /// A table of digests has confirmed the records of this member.
+    Confirmed,
     /// This member lacks a service of this team, or its records.
     New(u64),
     /// A service exists with the requested labels, but has no known records. By team and kind of record.
@@ -54,7 +57,7 @@ pub(super) struct Groups {
 
 /// A limit that leaves capacity for further groups.
 #[derive(Debug)]
-pub(super) struct GroupLimit(Arc<Mutex<Usage>>);
+pub(crate) struct GroupLimit(Arc<Mutex<Usage>>);
 
 #[derive(Debug)]
 struct Usage {
@@ -65,7 +68,7 @@ struct Usage {
 
 /// One unit of a limit, in use until this is dropped.
 #[derive(Debug)]
-pub(super) struct Permit(GroupLimit, Groups);
+pub(crate) struct Permit(GroupLimit, Groups);
 
 fn hash(value: impl Hash) -> u64 {
     BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
@@ -129,12 +132,39 @@ impl Groups {
         groups
     }
 
+    /// The groups of a question whose own answer is confirmed already. These leave the share of its team to changes.
+    pub(super) fn of_confirmed(call: &Call, own: &Answer) -> Self {
+        let service = own.records.as_ref().map(|it| &it.service);
+        Self {
+            has_own_records: true,
+            ..Self::of(call.caller(), Class::Confirmed, hash(service))
+        }
+    }
+
+    /// The groups of a question that has no answer yet.
+    pub(super) fn of_name(call: &Call, wanted: &Wanted, existing: Option<Existing>) -> Self {
+        let (class, subject) = match (existing, wanted) {
+            (Some(Existing::Service(key)), _) => {
+                let team = call.registry().catalog().map_or(0, |catalog| {
+                    let exact = catalog.services_in_any_case(&key.namespace, &key.service).next();
+                    team_of(&catalog, exact.unwrap_or(&key))
+                });
+                (Class::Team(team), hash(key))
+            }
+            (Some(Existing::Host(name)), _) => (Class::Host(0), hash(name)),
+            (Some(Existing::Query(name)), _) => (Class::Query, hash(name)),
+            (None, Wanted::Name(subject)) => (Class::Other, hash(discriminant(subject))),
+            (None, _) => (Class::Other, 0),
+        };
+        Self::of(call.caller(), class, subject)
+    }
+
     fn of(caller: CallerKey, class: Class, subject: u64) -> Self {
         // A team alone gets 75 % of a limit. Each class has room for six full subjects, or for all its subjects.
         let (weight, subject_weight) = match class {
             Class::Team(_) => (24, 3),
             Class::New(_) => (9, 1),
-            Class::Changed | Class::Empty(_) | Class::Host(_) | Class::Query => (6, 1),
+            Class::Changed | Class::Confirmed | Class::Empty(_) | Class::Host(_) | Class::Query => (6, 1),
             Class::Other => (20, 6),
         };
         let levels = [
@@ -158,7 +188,7 @@ impl Groups {
 // === impl GroupLimit ===
 
 impl GroupLimit {
-    pub(super) fn new(max: usize) -> Self {
+    pub(crate) fn new(max: usize) -> Self {
         Self(Arc::new(Mutex::new(Usage {
             free: max,
             by_group: HashMap::new(),

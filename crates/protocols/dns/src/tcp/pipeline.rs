@@ -14,8 +14,8 @@ use super::{IDLE_MAX, end_turn};
 use crate::{
     Dns,
     forwarder::{Room, Wait},
-    message::Transport,
     remote_waits::RemoteWaits,
+    server::Place,
 };
 
 /// The wait after which a query is overtaken. Most lookups of host names end sooner, and keep the order.
@@ -147,9 +147,7 @@ impl<'a> Pipeline<'a> {
     fn start(&mut self, query: Query) {
         let (dns, source) = (self.dns, self.source);
         let responding = async move {
-            let response = dns
-                .respond(&query.message, Transport::Tcp, source, Some(query.wait))
-                .await;
+            let response = dns.respond(&query.message, source, Place::Tcp(query.wait)).await;
             (query, response)
         };
         self.running.push(self.waits.observe(responding).boxed());

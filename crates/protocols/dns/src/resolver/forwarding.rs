@@ -1,0 +1,70 @@
+//! Both ends of a forwarded query: the member that is behind, and the voter that responds (ADR 58).
+
+use std::{net::SocketAddr, sync::Arc};
+
+use hickory_proto::op::ResponseCode;
+use quorate_gateway::{Call, ClientConnection, Credentials, Error};
+use quorate_registry::{DnsQuery, DnsResponse};
+use tokio::time::{Instant, sleep};
+
+use super::{QUERY, Resolver, TIMEOUT, code};
+use crate::{
+    forwarder::{CHECK_INTERVAL, SHORT_LEN_MAX, Wait},
+    hosts,
+    message::{Request, Transport},
+};
+
+impl Resolver {
+    /// The response of this member or of another member, whichever is newer.
+    pub(super) async fn newest_response(
+        self: &Arc<Self>,
+        call: &Call,
+        request: &Request<'_>,
+        source: SocketAddr,
+        mut wait: Wait,
+    ) -> Result<Vec<u8>, Error> {
+        let (first_revision, started) = (call.registry().revision(), Instant::now());
+        // For clients, this only prolongs the pause. The readiness is outdated until the first sleep has ended.
+        while self.pauses.is_recovering() {
+            sleep(CHECK_INTERVAL).await;
+            if call.registry().is_ready() || self.forwarder.peer(call.registry()).is_some() {
+                break;
+            }
+        }
+        let mut own = self.answer(call, request).await?;
+        // The own lookups may be for replaced host names, and must not use up the time for the other member.
+        wait.deadline += started.elapsed().min(hosts::WAIT_MAX);
+        let wanted = || self.wanted(call, request);
+        let other = self.forwarder.ask(call, request, source, &own, wanted, wait).await?;
+        // A barrier may have passed this member meanwhile.
+        let revision = call.registry().revision();
+        if revision != first_revision {
+            own = self.answer(call, request).await?;
+        }
+        let newer = other.filter(|other| other.revision > revision && other.fingerprint != own.fingerprint());
+        let adopted = newer.and_then(|newer| request.adopt(&newer.message, self.draw()));
+        Ok(adopted.unwrap_or_else(|| request.respond(&own, self.draw())))
+    }
+
+    /// The response to a query that another member has forwarded; none if this member cannot answer now.
+    pub(crate) async fn respond_to_peer(self: &Arc<Self>, query: &DnsQuery) -> Option<DnsResponse> {
+        let transport = if query.is_tcp { Transport::Tcp } else { Transport::Udp };
+        let request = Request::parse(&query.message, transport).ok()?;
+        let connection = ClientConnection::from(query.client);
+        let credentials = Credentials::forwarded(&connection, query.sender);
+        // Also for a reverse query: the registry then refuses an invalid token, and that refusal has a revision.
+        let admitted = self.gateway.admit(QUERY, credentials, Some(TIMEOUT)).await;
+        let call = admitted.ok().filter(|call| call.registry().is_ready())?;
+        let revision = call.registry().revision();
+        let answer = call.run(self.answer(&call, &request)).await;
+        let answer = answer.unwrap_or_else(|error| code(&error).into());
+        let fingerprint = answer.fingerprint();
+        let message = (!query.known_fingerprints.contains(&fingerprint)).then(|| request.respond(&answer, self.draw()));
+        let message = message.filter(|message| query.accepts_long || message.len() <= SHORT_LEN_MAX);
+        (answer.code != ResponseCode::ServFail).then(|| DnsResponse {
+            message: message.unwrap_or_default().into(),
+            revision,
+            fingerprint,
+        })
+    }
+}
