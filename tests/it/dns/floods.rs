@@ -21,8 +21,9 @@ async fn flood_of_an_address_leaves_room_for_its_queries_for_another_team() {
         socket.send_to(&bytes, dns.0).await.unwrap();
     };
     let receive = async |socket: &UdpSocket| {
-        let received = timeout(Duration::from_secs(10), socket.recv(&mut [0; 512])).await;
-        received.expect("the query is not dropped").unwrap();
+        let mut buffer = [0; 512];
+        let received = timeout(Duration::from_secs(10), socket.recv(&mut buffer)).await;
+        Message::from_vec(&buffer[..received.expect("the query is not dropped").unwrap()]).unwrap()
     };
     let flood = async |valid_queries| {
         for number in 0..BATCH_LEN {
@@ -46,6 +47,6 @@ async fn flood_of_an_address_leaves_room_for_its_queries_for_another_team() {
         flood(1).await;
     }
     for _ in 0..30 {
-        receive(&asking).await;
+        assert_eq!(answers(&receive(&asking).await), ["10.0.0.1"]);
     }
 }

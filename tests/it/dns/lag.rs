@@ -461,3 +461,14 @@ async fn query_during_a_pause_of_a_member_omits_a_removed_instance() {
     let ((_, found), ()) = tokio::join!(dns.ask(name, RecordType::A), resuming);
     assert_eq!(found, ["10.0.0.2"]);
 }
+
+#[tokio::test]
+#[ignore = "long: dns"]
+async fn first_query_after_a_restart_omits_a_removed_instance() {
+    let (cluster, dns, _proxies) = start_distant_learner().await;
+    cluster.member(2).restart();
+    let connect = async || TcpStream::connect(dns.0).await.map_err(|error| error.to_string());
+    let mut connection = eventually(READY_WITHIN, "the port is open", connect).await;
+    let response = exchange(&mut connection, &query("s0.service.consul.", RecordType::A)).await;
+    assert_eq!(answers(&response), ["10.0.0.2"]);
+}

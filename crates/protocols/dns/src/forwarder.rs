@@ -34,7 +34,7 @@ use super::{
 };
 use comparison::Comparison;
 use exchange::Exchange;
-use existing_names::ExistingNames;
+use existing_names::{Existing, ExistingNames};
 use groups::{Groups, Permit};
 use peer_choice::PeerChoice;
 
@@ -46,9 +46,6 @@ const WAIT_MAX: Duration = Duration::from_millis(800);
 
 /// The timeout of a forwarded query. A response that is too late for its client serves the next client.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
-
-/// How long a confirmed answer is usable if no newer answer arrives. The state of a ready member may be about as old.
-const USABLE_FOR: Duration = Duration::from_secs(6);
 
 /// The queries that wait. Further queries get their response at once, so that no query is dropped for lack of room.
 const WAITING_MAX: usize = CONCURRENT_QUERIES / 2;
@@ -238,30 +235,29 @@ impl Forwarder {
             // Only starts the query, for later clients.
             forwarding.now_or_never();
         }
-        let response = newer();
-        if response
-            .as_ref()
-            .map_or(instances.is_some(), |it| has_answers(&it.message))
-            && !known().is_some_and(|exchange| exchange.is_best_available(own))
-            && !is_confirmed()
-            && self.comparison.is_peer_responsive()
-            && self.peer(registry).is_some()
-        {
+        let is_doubtful = || {
+            newer().map_or(instances.is_some(), |it| has_answers(&it.message))
+                && !known().is_some_and(|exchange| exchange.is_best_available(own))
+                && !is_confirmed()
+        };
+        // This wait happens once, and so needs no room.
+        while self.comparison.expects_first_table() && is_doubtful() {
+            sleep(CHECK_INTERVAL).await;
+        }
+        if is_doubtful() && self.comparison.has_table() && self.peer(registry).is_some() {
             let message = "this member is behind, and could not confirm the answer: ask again, or use another member";
             return Err(Error::new(Reason::Overloaded, message));
         }
-        Ok(response)
+        Ok(newer())
     }
 
-    /// A permit from the share of the team and the service that a name belongs to.
-    pub(crate) fn acquire_by_name(
-        self: &Arc<Self>,
-        limit: &GroupLimit,
-        call: &Call,
-        wanted: &Wanted,
-    ) -> Option<Permit> {
-        let groups = Groups::of_name(call, wanted, self.names.find(wanted));
-        self.acquire(limit, call.registry(), groups)
+    /// The team and the service that a name belongs to.
+    pub(crate) fn groups_of_name(&self, call: &Call, wanted: &Wanted) -> Groups {
+        let existing = self
+            .names
+            .find(wanted)
+            .or_else(|| wanted.unfiltered_service(call.registry()).map(Existing::Service));
+        Groups::of_name(call, wanted, existing)
     }
 
     /// Forwards a question, unless another query has just done so.
@@ -297,17 +293,20 @@ impl Forwarder {
 
     /// Requests tables of digests while this member is behind and has queries.
     fn keep_comparing(self: &Arc<Self>, registry: &CallerRegistry) {
-        if !self.comparison.note_query(registry) {
+        let Some(run) = self.comparison.note_query(registry) else {
             return;
-        }
+        };
         let this = Arc::clone(self);
         self.tasks.spawn("dns-digests", TaskPolicy::Expendable, async move {
-            while let Some(registry) = this.comparison.caller_for_update() {
-                let requested_at = Instant::now();
+            while let Some(registry) = this.comparison.caller_for_update(run, |it| this.peer(it).is_some()) {
                 let (table, duration) = this.fetch_names(&registry, TABLE_RANGE).await;
-                let table = table.map(|it| it.hashes).unwrap_or_default();
-                this.comparison.update(registry, table, requested_at).await;
-                sleep(TABLE_PAUSE.max(duration * PAUSE_FACTOR)).await;
+                let pause = (duration * PAUSE_FACTOR).clamp(TABLE_PAUSE, 2 * TIMEOUT);
+                // A table that has waited out a pause of this process is outdated.
+                let table = table.filter(|_| duration <= TIMEOUT).map(|it| it.hashes);
+                this.comparison
+                    .update(run, registry, table.unwrap_or_default(), pause + TIMEOUT)
+                    .await;
+                sleep(pause).await;
             }
         });
     }
@@ -330,7 +329,12 @@ impl Forwarder {
     }
 
     /// Starts an update of the names if that may give the question another share.
-    fn acquire(self: &Arc<Self>, limit: &GroupLimit, registry: &CallerRegistry, groups: Groups) -> Option<Permit> {
+    pub(crate) fn acquire(
+        self: &Arc<Self>,
+        limit: &GroupLimit,
+        registry: &CallerRegistry,
+        groups: Groups,
+    ) -> Option<Permit> {
         let permit = limit.acquire(groups);
         if permit.is_none()
             && !groups.has_own_records
@@ -413,7 +417,7 @@ impl Forwarder {
                 return end(response);
             }
             let Some(_place) = self.long_queued.acquire(groups) else {
-                return end(None);
+                return exchange.cancel();
             };
             let mut turns = Vec::new();
             for group in groups.keys() {
@@ -453,7 +457,6 @@ impl Forwarder {
             Err(problem) => {
                 tracing::debug!(%peer, problem, "a forwarded DNS query has failed");
                 self.peer.note_failure(peer);
-                self.comparison.note_failure();
                 (None, sent_at.elapsed())
             }
         }

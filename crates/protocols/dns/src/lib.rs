@@ -11,6 +11,7 @@ mod labels;
 mod message;
 mod name;
 mod name_list;
+mod overload;
 mod pauses;
 mod peers;
 mod read_queues;

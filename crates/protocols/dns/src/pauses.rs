@@ -1,4 +1,4 @@
-//! Notices that the process was paused. Right afterwards, a member knows neither that it is behind, nor whom to ask.
+//! Notices that the process has started or resumed. A member then knows neither whether it is behind, nor whom to ask.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -12,8 +12,8 @@ const TICK: Duration = Duration::from_secs(1);
 /// The time without a tick that counts as a pause. After a shorter pause, a member that was current is still ready.
 const PAUSE_MIN: Duration = Duration::from_secs(3);
 
-/// The time for the first contact with a voter after a pause.
-const RECOVERY_MAX: Duration = Duration::from_millis(500);
+/// The time for the first contact with a voter.
+const RECOVERY_MAX: Duration = Duration::from_millis(1_500);
 
 /// Cheap to clone.
 #[derive(Debug, Clone, Default)]
@@ -29,18 +29,18 @@ impl Pauses {
     /// Never returns.
     pub(crate) async fn observe(self) {
         loop {
-            self.is_recovering();
+            self.recovering_for();
             sleep(TICK).await;
         }
     }
 
-    /// Whether a pause has just ended. A query may notice that before [`Self::observe`] does.
-    pub(crate) fn is_recovering(&self) -> bool {
+    /// The time since a recent start or pause. A query may notice a pause before [`Self::observe`] does.
+    pub(crate) fn recovering_for(&self) -> Option<Duration> {
         let (mut state, now) = (self.state(), Instant::now());
-        if state.running_at.replace(now).is_some_and(|at| now - at > PAUSE_MIN) {
+        if state.running_at.replace(now).is_none_or(|at| now - at > PAUSE_MIN) {
             state.resumed_at = Some(now);
         }
-        state.resumed_at.is_some_and(|at| now - at < RECOVERY_MAX)
+        state.resumed_at.map(|at| now - at).filter(|time| *time < RECOVERY_MAX)
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -55,15 +55,16 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn only_missing_ticks_start_a_recovery() {
+    async fn only_the_start_and_missing_ticks_begin_a_recovery() {
         let pauses = Pauses::default();
+        assert!(pauses.recovering_for().is_some());
         tokio::select! {
             () = pauses.clone().observe() => unreachable!("the observation has no end"),
-            () = sleep(2 * PAUSE_MIN) => assert!(!pauses.is_recovering()),
+            () = sleep(2 * PAUSE_MIN) => assert!(pauses.recovering_for().is_none()),
         }
         advance(2 * PAUSE_MIN).await;
-        assert!(pauses.is_recovering());
+        assert!(pauses.recovering_for().is_some());
         advance(RECOVERY_MAX).await;
-        assert!(!pauses.is_recovering());
+        assert!(pauses.recovering_for().is_none());
     }
 }

@@ -201,7 +201,7 @@ impl Records {
 
     /// The approximate memory in bytes.
     pub(crate) fn memory(&self) -> usize {
-        self.encoded_len() + size_of_val(&*self.answers) + size_of_val(&*self.targets)
+        self.encoded_len() + size_of_val(&*self.answers) + size_of_val(&*self.targets) + size_of_val(&*self.sources)
     }
 
     /// The approximate length of all records in a response.

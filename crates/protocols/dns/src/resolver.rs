@@ -19,23 +19,24 @@ use quorate_gateway::{
     ResponseCache,
 };
 use quorate_model::{Address, Consistency, NamespaceName, Permission, Revision, ServiceAction, ServiceKey};
-use quorate_registry::{CallerKey, CallerLimit, CallerRegistry, ReadableCatalog, Shares, domain_name::Selection};
+use quorate_registry::{CallerKey, CallerRegistry, ReadableCatalog, domain_name::Selection};
 use rand::{Rng as _, SeedableRng as _, rngs::SmallRng};
 use tokio::{sync::OwnedMutexGuard, time::Instant};
 
 use super::{
     Parts, TimesToLive,
     directory::{Directory, NodeName},
-    forwarder::{Forwarder, GroupLimit, Wanted},
+    forwarder::{Forwarder, Wanted},
     hosts::Hosts,
     labels::{Labels, ReadKind},
     message::{Answer, Request},
     name::{self, Domain, Subject, reverse_address},
+    overload::Overload,
     pauses::Pauses,
     read_queues::{ReadQueues, has_backlog},
     reader::{self, Endpoint, LONG_BUDGET, Reader, ResolvedQuery, SHORT_BUDGET, Sources},
     records::{self, Records},
-    server::{CONCURRENT_QUERIES, Place, RESERVED_QUERIES},
+    server::Place,
     templates::Templates,
 };
 
@@ -82,10 +83,7 @@ pub(crate) struct Resolver {
     cache: ResponseCache<Vec<u8>, Version, (Domain, Arc<Records>)>,
     hosts: Hosts,
     directory: Directory,
-    /// The queries over UDP in progress.
-    pub(crate) datagrams: Arc<Shares>,
-    /// The same beyond the share of their address.
-    reserve: GroupLimit,
+    pub(crate) overload: Overload,
     pub(crate) pauses: Pauses,
     /// By caller, services, and kind. Compilations of templates wait without services.
     reads: ReadQueues<(CallerKey, Vec<ServiceKey>, ReadKind)>,
@@ -126,8 +124,7 @@ type Found = Option<Arc<Records>>;
 impl Resolver {
     pub(crate) fn new(mut parts: Parts, hosts: Hosts) -> Self {
         Self {
-            datagrams: parts.gateway.new_limit(CallerLimit::Requests, CONCURRENT_QUERIES),
-            reserve: GroupLimit::new(RESERVED_QUERIES),
+            overload: Overload::new(&parts.gateway),
             pauses: Pauses::default(),
             reads: ReadQueues::new(),
             labels: ResponseCache::new(LABELS_LEN_MAX),
@@ -159,7 +156,7 @@ impl Resolver {
         source: SocketAddr,
         place: Place,
     ) -> Option<Vec<u8>> {
-        let connection = ClientConnection::from(source);
+        let (arrived_at, connection) = (Instant::now(), ClientConnection::from(source));
         let operation = reverse_address(request.query.name()).map_or(QUERY, |_| REVERSE_QUERY);
         let failed = |error: Error| request.respond(&code(&error).into(), 0);
         let credentials = Credentials::of_connection(&connection);
@@ -167,13 +164,23 @@ impl Resolver {
             Ok(call) => call,
             Err(error) => return Some(failed(error)),
         };
-        let _reserved = if let Place::UdpReserve = place {
-            Some((self.forwarder).acquire_by_name(&self.reserve, &call, &self.wanted(&call, request))?)
-        } else {
-            None
-        };
+        let mut permit = None;
+        if let Place::Udp { has_share, is_delayed } = place
+            && (is_delayed || !has_share)
+        {
+            let groups = self.forwarder.groups_of_name(&call, &self.wanted(&call, request));
+            if let Some(limit) = self.overload.limit(place, groups.is_unknown) {
+                permit = self.forwarder.acquire(limit, call.registry(), groups);
+                if permit.is_none() {
+                    self.overload.note_refusal(arrived_at);
+                    return has_share.then(|| request.respond(&ResponseCode::ServFail.into(), 0));
+                }
+            }
+        }
         let handler = async {
-            if self.forwarder.is_needed(call.registry()) || self.pauses.is_recovering() {
+            let _permit = permit;
+            self.overload.note_first_turn(call.caller(), arrived_at);
+            if self.forwarder.is_needed(call.registry()) || self.pauses.recovering_for().is_some() {
                 return Box::pin(self.newest_response(&call, request, source, place.wait())).await;
             }
             Ok(request.respond(&self.answer(&call, request).await?, self.draw()))

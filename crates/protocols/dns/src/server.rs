@@ -3,7 +3,6 @@
 use std::{
     net::{IpAddr, SocketAddr},
     panic::AssertUnwindSafe,
-    sync::Arc,
 };
 
 use futures::{FutureExt as _, StreamExt as _, future::ready, stream::BoxStream};
@@ -12,28 +11,16 @@ use super::{
     Dns,
     forwarder::{Room, Wait},
     message::{Rejected, Request, Transport},
+    overload::RESERVED_QUERIES,
 };
 
 /// Queries over UDP that are answered at the same time. Each address has a share.
 pub(crate) const CONCURRENT_QUERIES: usize = 2_048;
 
-/// The queries beyond the share of their address, which may be the resolver of many teams. Teams, services and invented
-/// names have shares of this reserve. Further queries are dropped: in the buffer of the socket, they would delay all
-/// addresses.
-pub(crate) const RESERVED_QUERIES: usize = 512;
-
-/// With more datagrams that are received but not parsed, the reserve is closed: dropping a query is faster than finding
-/// its team, and the socket must not overflow.
-const BACKLOG_MAX: usize = 1_024;
-
-/// The datagrams in memory: 16 MiB of the longest queries.
-const DATAGRAMS_MAX: usize = CONCURRENT_QUERIES + RESERVED_QUERIES + BACKLOG_MAX * 3 / 2;
-
-/// The limit under which a query runs.
+/// The limits under which a query runs.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Place {
-    UdpShare,
-    UdpReserve,
+    Udp { has_share: bool, is_delayed: bool },
     Tcp(Wait),
 }
 
@@ -52,23 +39,15 @@ pub struct Datagram {
 ///
 /// The caller must not wait for a client between two responses: other queries are in progress meanwhile.
 pub fn answer_datagrams<'a>(dns: &'a Dns, queries: BoxStream<'a, Datagram>) -> BoxStream<'a, Datagram> {
-    // Each datagram that is not yet parsed has a reference.
-    let backlog = Arc::new(());
-    let responses = queries.map(move |query| {
-        let backlog = Arc::clone(&backlog);
-        async move {
-            let share = dns.0.datagrams.acquire(query.client.ip().into(), 1);
-            let place = match share {
-                Ok(_) => Place::UdpShare,
-                Err(_) if Arc::strong_count(&backlog) <= BACKLOG_MAX => Place::UdpReserve,
-                Err(_) => return None,
-            };
-            drop(backlog);
-            let bytes = dns.respond(&query.bytes, query.client, place).await?;
-            Some(Datagram { bytes, ..query })
-        }
+    let responses = queries.map(move |query| async move {
+        let (place, _share) = dns.0.overload.enter(query.client.ip().into())?;
+        let bytes = dns.respond(&query.bytes, query.client, place).await?;
+        Some(Datagram { bytes, ..query })
     });
-    responses.buffer_unordered(DATAGRAMS_MAX).filter_map(ready).boxed()
+    responses
+        .buffer_unordered(CONCURRENT_QUERIES + RESERVED_QUERIES)
+        .filter_map(ready)
+        .boxed()
 }
 
 // === impl Place ===
@@ -76,14 +55,14 @@ pub fn answer_datagrams<'a>(dns: &'a Dns, queries: BoxStream<'a, Datagram>) -> B
 impl Place {
     fn transport(self) -> Transport {
         match self {
-            Self::UdpShare | Self::UdpReserve => Transport::Udp,
+            Self::Udp { .. } => Transport::Udp,
             Self::Tcp(_) => Transport::Tcp,
         }
     }
 
     pub(crate) fn wait(self) -> Wait {
         match self {
-            Self::UdpShare | Self::UdpReserve => Wait::begin(Room::Ample),
+            Self::Udp { .. } => Wait::begin(Room::Ample),
             Self::Tcp(wait) => wait,
         }
     }

@@ -9,7 +9,7 @@ use std::{
 use quorate_registry::{CallerRegistry, ReadableCatalog};
 use tokio::{task::spawn_blocking, time::Instant};
 
-use super::{USABLE_FOR, WAIT_MAX};
+use super::WAIT_MAX;
 use crate::{
     digests::{Source, changed_sources},
     records::Records,
@@ -22,37 +22,47 @@ const IDLE_MAX: Duration = Duration::from_secs(60);
 #[derive(Debug, Default)]
 pub(super) struct Comparison(Mutex<Option<State>>);
 
+/// Identifies the task for the updates by its start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Run(Instant);
+
 #[derive(Debug)]
 struct State {
+    run: Run,
     last_query: (CallerRegistry, Instant),
-    /// Until this time, the other member counts as responsive.
+    /// The time at which the next table is overdue.
     usable_until: Instant,
     /// The own state, and its sources that may have changed.
     result: Option<(ReadableCatalog, HashSet<Source>)>,
 }
 
 impl Comparison {
-    /// Returns whether the caller has to start the task for the updates.
-    pub(super) fn note_query(&self, registry: &CallerRegistry) -> bool {
+    /// Returns a run if the caller has to start a task. An expired result, as after a pause, replaces the current task.
+    pub(super) fn note_query(&self, registry: &CallerRegistry) -> Option<Run> {
         let (mut state, now) = (self.state(), Instant::now());
-        let last_query = (registry.clone(), now);
-        if let Some(state) = &mut *state {
+        let (run, last_query) = (Run(now), (registry.clone(), now));
+        if let Some(state) = state.as_mut().filter(|it| it.result.is_none() || now < it.usable_until) {
             state.last_query = last_query;
-            return false;
+            return None;
         }
         *state = Some(State {
+            run,
             last_query,
             usable_until: now + WAIT_MAX,
             result: None,
         });
-        true
+        Some(run)
     }
 
     /// The last caller, which has the current token; none if the task has to end.
-    pub(super) fn caller_for_update(&self) -> Option<CallerRegistry> {
+    pub(super) fn caller_for_update(
+        &self,
+        run: Run,
+        has_peer: impl FnOnce(&CallerRegistry) -> bool,
+    ) -> Option<CallerRegistry> {
         let mut state = self.state();
-        let (registry, queried_at) = state.as_ref()?.last_query.clone();
-        if registry.is_ready() || queried_at.elapsed() > IDLE_MAX {
+        let (registry, queried_at) = state.as_ref().filter(|it| it.run == run)?.last_query.clone();
+        if !has_peer(&registry) || queried_at.elapsed() > IDLE_MAX {
             *state = None;
             return None;
         }
@@ -60,29 +70,26 @@ impl Comparison {
     }
 
     /// `table` is empty if the request has failed.
-    pub(super) async fn update(&self, registry: CallerRegistry, table: Vec<u32>, requested_at: Instant) {
+    pub(super) async fn update(&self, run: Run, registry: CallerRegistry, table: Vec<u32>, usable_for: Duration) {
+        let arrived_at = Instant::now();
         let compare = move || {
             let own = registry.catalog().ok()?;
             changed_sources(&own, &table).map(|changed| (own, changed))
         };
-        let Ok(result @ Some(_)) = spawn_blocking(compare).await else {
-            return self.note_failure();
-        };
-        if let Some(state) = &mut *self.state() {
-            (state.result, state.usable_until) = (result, requested_at + USABLE_FOR);
+        let result = spawn_blocking(compare).await.unwrap_or_default();
+        match self.state().as_mut().filter(|it| it.run == run) {
+            Some(state) if result.is_some() => (state.result, state.usable_until) = (result, arrived_at + usable_for),
+            Some(state) if state.result.is_none() => state.usable_until = arrived_at,
+            _ => {}
         }
     }
 
-    /// After a failed request, the first table is no longer expected: the other member may have an earlier version.
-    pub(super) fn note_failure(&self) {
-        if let Some(state) = self.state().as_mut().filter(|state| state.result.is_none()) {
-            state.usable_until = Instant::now();
-        }
+    pub(super) fn expects_first_table(&self) -> bool {
+        (self.state().as_ref()).is_some_and(|it| it.result.is_none() && Instant::now() < it.usable_until)
     }
 
-    /// Whether a recent table has arrived, or the first table is about to arrive.
-    pub(super) fn is_peer_responsive(&self) -> bool {
-        (self.state().as_ref()).is_some_and(|state| Instant::now() < state.usable_until)
+    pub(super) fn has_table(&self) -> bool {
+        (self.state().as_ref()).is_some_and(|it| it.result.is_some() && Instant::now() < it.usable_until)
     }
 
     /// Whether the majority has lately had the instances that these records are from.

@@ -8,13 +8,16 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use super::{USABLE_FOR, WAIT_MAX};
+use super::WAIT_MAX;
 
 /// A question is forwarded once in this time, unless the own answer changes.
 const FORWARD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Clients do not wait while the last response is younger. The state of a ready member may be older.
 const CURRENT_FOR: Duration = Duration::from_secs(3);
+
+/// How long a confirmed answer is usable if no newer answer arrives. The state of a ready member may be about as old.
+const USABLE_FOR: Duration = Duration::from_secs(6);
 
 /// An older message is requested again: its fingerprint does not cover the addresses of host names.
 const MESSAGE_AGE_MAX: Duration = Duration::from_secs(10);
@@ -30,6 +33,8 @@ pub(super) struct Exchange(watch::Sender<State>);
 struct State {
     forwarded_at: Option<Instant>,
     is_pending: bool,
+    /// The end of the last query, if that has failed.
+    failed_at: Option<Instant>,
     /// Outlasts later failures, so that a lost packet does not bring a removed instance back.
     newest: Option<DnsResponse>,
     /// The arrival of its message; none if the response has only confirmed the own answer.
@@ -56,7 +61,8 @@ impl Exchange {
         let state = self.0.borrow();
         let is_late = state.is_pending && state.forwarded_at.is_some_and(|at| at.elapsed() >= WAIT_MAX);
         let has_message = state.received_at.is_some();
-        is_late || state.is_confirmed_within(USABLE_FOR, if has_message { state.own } else { own })
+        let has_failed = state.failed_at.is_some_and(|at| at.elapsed() < FORWARD_INTERVAL);
+        is_late || has_failed || state.is_confirmed_within(USABLE_FOR, if has_message { state.own } else { own })
     }
 
     /// Whether the question has had a slot lately.
@@ -80,7 +86,7 @@ impl Exchange {
 
     pub(super) fn end(&self, response: Option<DnsResponse>) {
         self.0.send_modify(|state| {
-            state.is_pending = false;
+            (state.is_pending, state.failed_at) = (false, response.is_none().then(Instant::now));
             let Some(new) = response else { return };
             state.confirmed = state.forwarded_at.zip(Some(state.own));
             match &mut state.newest {
@@ -91,6 +97,11 @@ impl Exchange {
                 _ => (state.received_at, state.newest) = ((!new.message.is_empty()).then(Instant::now), Some(new)),
             }
         });
+    }
+
+    /// Ends a query for which this member has no room.
+    pub(super) fn cancel(&self) {
+        self.0.send_modify(|state| state.is_pending = false);
     }
 
     /// Waits for the response to a pending query, until that query is late.

@@ -47,12 +47,12 @@ enum Class {
 
 /// The groups of a question.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Groups {
+pub(crate) struct Groups {
     /// The key and the weight of the subject, of its class, and of the address of the client.
     levels: [(u64, usize); 3],
     pub(super) has_own_records: bool,
     /// Whether nothing shows that the name exists.
-    pub(super) is_unknown: bool,
+    pub(crate) is_unknown: bool,
 }
 
 /// A limit that leaves capacity for further groups.
@@ -156,7 +156,10 @@ impl Groups {
             (None, Wanted::Name(subject)) => (Class::Other, hash(discriminant(subject))),
             (None, _) => (Class::Other, 0),
         };
-        Self::of(call.caller(), class, subject)
+        Self {
+            is_unknown: matches!(class, Class::Other),
+            ..Self::of(call.caller(), class, subject)
+        }
     }
 
     fn of(caller: CallerKey, class: Class, subject: u64) -> Self {

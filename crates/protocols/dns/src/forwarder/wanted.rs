@@ -3,9 +3,11 @@
 use std::net::IpAddr;
 
 use hickory_proto::rr::Name;
+use quorate_model::ServiceKey;
 use quorate_registry::{CallerRegistry, domain_name::Selection};
 
 use crate::{
+    labels::wanted_labels,
     name::{Subject, parse_labels, reverse_address},
     templates::Templates,
 };
@@ -29,6 +31,21 @@ impl Wanted {
             return Self::Name(subject);
         };
         Self::Query(selection_of(&name, registry, templates), name)
+    }
+
+    /// The service in the own catalog, if the name has no part that a client can invent.
+    pub(super) fn unfiltered_service(&self, registry: &CallerRegistry) -> Option<ServiceKey> {
+        let Self::Name(Subject::Service {
+            selections,
+            origin: None,
+            ..
+        }) = self
+        else {
+            return None;
+        };
+        let catalog = registry.catalog().ok()?;
+        let mut unfiltered = selections.iter().filter(|it| wanted_labels(it).next().is_none());
+        unfiltered.find_map(|it| catalog.services_in_any_case(&it.namespace, &it.service).next().cloned())
     }
 }
 

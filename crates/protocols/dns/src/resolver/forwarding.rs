@@ -23,14 +23,18 @@ impl Resolver {
         source: SocketAddr,
         mut wait: Wait,
     ) -> Result<Vec<u8>, Error> {
-        let (first_revision, started) = (call.registry().revision(), Instant::now());
-        // For clients, this only prolongs the pause. The readiness is outdated until the first sleep has ended.
-        while self.pauses.is_recovering() {
+        // For clients, this only prolongs the pause. At first, the readiness is outdated.
+        let has_contact = || call.registry().is_ready() || self.forwarder.peer(call.registry()).is_some();
+        while self
+            .pauses
+            .recovering_for()
+            .is_some_and(|time| time < CHECK_INTERVAL || !has_contact())
+        {
             sleep(CHECK_INTERVAL).await;
-            if call.registry().is_ready() || self.forwarder.peer(call.registry()).is_some() {
-                break;
-            }
+            wait.deadline += CHECK_INTERVAL;
+            call.next_step();
         }
+        let (first_revision, started) = (call.registry().revision(), Instant::now());
         let mut own = self.answer(call, request).await?;
         // The own lookups may be for replaced host names, and must not use up the time for the other member.
         wait.deadline += started.elapsed().min(hosts::WAIT_MAX);
