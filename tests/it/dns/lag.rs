@@ -15,6 +15,9 @@ use crate::{
 
 const WEB: &str = "WeB.service.west.consul.";
 
+/// The addresses of `s0` to `s9` at the leader. A distant learner gets the second address only by a forwarded query.
+const FORWARDED: [&str; 2] = ["10.0.0.2", "10.0.0.5"];
+
 /// A flood takes most of a processor from an unoptimized member, whose queries time out if it gets less.
 static FLOOD: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
@@ -119,7 +122,17 @@ async fn learner_that_is_behind_omits_a_drained_instance_and_keeps_its_own_setti
         assert_eq!(dns.ask(WEB, RecordType::A).await.1, ["10.0.0.2"]);
     }
     let (_, own) = dns.ask("web.service.quorate.", RecordType::A).await;
-    assert_eq!(own, ["10.0.0.1", "10.0.0.2"], "a new question has only the own state");
+    assert_eq!(
+        own,
+        ["10.0.0.2"],
+        "a new question has the own state and the last filter"
+    );
+    let forwarded = dns.send_over_tcp(&query(WEB, RecordType::SRV)).await;
+    assert_eq!((forwarded.answers.len(), forwarded.answers[0].ttl), (201, 7));
+    assert_eq!(
+        (forwarded.metadata.id, &*forwarded.queries[0].name().to_ascii()),
+        (7, WEB)
+    );
 }
 
 #[tokio::test]
@@ -193,6 +206,7 @@ async fn start_distant_learner_with(unchanged: usize) -> (Cluster, DnsClient, [P
     .await;
     for service in services {
         cluster.run_ok(&["deregister", &service, "--id", "a"]).await;
+        register(&cluster, &service, "new", FORWARDED[1], 80, &[]).await;
     }
     dns.wait_for("web.service.quorate.", &["10.0.0.2"]).await;
     (cluster, dns, [link, log])
@@ -228,7 +242,7 @@ async fn invented_names_leave_forwarding_to_the_other_queries_of_their_address()
             sleep(Duration::from_secs(3)).await;
             for question in questions.clone() {
                 let found = answers(&dns.send_over_tcp(&question).await);
-                assert!(!is_second || found == ["10.0.0.2"], "{found:?} for {question}");
+                assert!(!is_second || found == FORWARDED, "{found:?} for {question}");
             }
         }
     };
@@ -345,7 +359,7 @@ async fn pipelined_queries_are_forwarded_together() {
     let queries = (0..10).flat_map(|number| framed(&query(&format!("s{number}.service.consul."), RecordType::A)));
     connection.write_all(&queries.collect::<Vec<_>>()).await.unwrap();
     for number in 0..10 {
-        assert_eq!(answers(&receive(&mut connection).await), ["10.0.0.2"], "s{number}");
+        assert_eq!(answers(&receive(&mut connection).await), FORWARDED, "s{number}");
     }
 }
 
@@ -370,7 +384,7 @@ async fn unknown_names_of_a_flood_neither_wait_nor_queue_behind_a_forwarded_quer
             for _ in 0..=100 {
                 found.push(answers(&receive(&mut connection).await));
             }
-            let position = found.iter().position(|it| *it == ["10.0.0.2"]);
+            let position = found.iter().position(|it| *it == FORWARDED);
             ensure(position > Some(50), format!("position {position:?}"))
         },
     )
@@ -391,9 +405,13 @@ async fn busy_connections_of_an_address_leave_forwarding_to_its_other_services()
         connection.write_all(&busy).await.unwrap();
     }
     let (first, ..) = select_all(connections.iter_mut().map(|it| Box::pin(receive(it)))).await;
-    assert_eq!(first.metadata.response_code, ResponseCode::ServFail, "beyond the share");
+    assert_eq!(
+        answers(&first),
+        ["10.0.0.2"],
+        "the queries beyond the share do not wait"
+    );
     let response = dns.send_over_tcp(&query("s1.service.consul.", RecordType::A)).await;
-    assert_eq!(answers(&response), ["10.0.0.2"]);
+    assert_eq!(answers(&response), FORWARDED);
 }
 
 #[tokio::test]
@@ -411,21 +429,21 @@ async fn long_pipeline_leaves_forwarding_to_its_other_services() {
         connection.write_all(&framed(&busy).repeat(count)).await.unwrap();
         let mut response = receive(&mut connection).await;
         assert_eq!(
-            response.metadata.response_code,
-            ResponseCode::ServFail,
-            "beyond the share"
+            answers(&response),
+            ["10.0.0.2"],
+            "the queries beyond the share do not wait"
         );
         connection.write_all(&framed(&other)).await.unwrap();
         while response.queries != other.queries {
             response = receive(&mut connection).await;
         }
-        assert_eq!(answers(&response), ["10.0.0.2"], "beside {padding} bytes of padding");
+        assert_eq!(answers(&response), FORWARDED, "beside {padding} bytes of padding");
     }
 }
 
 #[tokio::test]
 #[ignore = "long: dns"]
-async fn unchanged_services_leave_forwarding_to_the_changed_services_of_their_team() {
+async fn more_questions_than_slots_omit_removed_instances() {
     let (_cluster, dns, [link, _log]) = start_distant_learner_with(600).await;
     link.set(Direction::ToClient, TrafficMode::Delayed(Duration::from_millis(500)));
     let names = (0..600).map(|number| format!("u{number}"));
@@ -435,7 +453,8 @@ async fn unchanged_services_leave_forwarding_to_the_changed_services_of_their_te
     connection.write_all(&queries.collect::<Vec<_>>()).await.unwrap();
     for _ in 0..610 {
         let response = receive(&mut connection).await;
-        assert_eq!(answers(&response), ["10.0.0.2"], "{response}");
+        let found = answers(&response);
+        assert!(found == ["10.0.0.2"] || found == FORWARDED, "{response}");
     }
 }
 
@@ -470,5 +489,21 @@ async fn first_query_after_a_restart_omits_a_removed_instance() {
     let connect = async || TcpStream::connect(dns.0).await.map_err(|error| error.to_string());
     let mut connection = eventually(READY_WITHIN, "the port is open", connect).await;
     let response = exchange(&mut connection, &query("s0.service.consul.", RecordType::A)).await;
-    assert_eq!(answers(&response), ["10.0.0.2"]);
+    assert_eq!(answers(&response), FORWARDED);
+}
+
+#[tokio::test]
+#[ignore = "long: dns"]
+async fn late_responses_bring_no_removed_instance_back() {
+    let (cluster, dns, [link, _log]) = start_distant_learner().await;
+    register(&cluster, "web", "new", FORWARDED[1], 80, &[]).await;
+    cluster.run_ok(&["deregister", "web", "--id", "b"]).await;
+    link.set(Direction::ToClient, TrafficMode::Delayed(Duration::from_millis(900)));
+    sleep(Duration::from_secs(6)).await;
+    for name in ["s0.service.quorate.", "s0.service.consul.", "geo-s0.query.consul."] {
+        assert_eq!(dns.ask(name, RecordType::A).await.1, ["10.0.0.2"], "{name}");
+    }
+    let (code, _) = dns.ask("web.service.consul.", RecordType::A).await;
+    assert_eq!(code, ResponseCode::ServFail, "the learner knows only removed instances");
+    dns.wait_for("web.service.consul.", &FORWARDED[1..]).await;
 }

@@ -2,11 +2,11 @@
 //!
 //! A slow link may be the reason why this member is behind, so the responses have to leave room for the log.
 
-mod comparison;
 mod exchange;
 mod existing_names;
 mod groups;
 mod peer_choice;
+mod removals;
 mod wanted;
 
 use std::{
@@ -19,26 +19,25 @@ use std::{
 };
 
 use futures::{FutureExt as _, future::join};
-use quorate_gateway::{Call, Error, Reason, ResponseCache};
-use quorate_model::MemberId;
+use quorate_gateway::{Call, ResponseCache};
+use quorate_model::{MemberId, ServiceKey};
 use quorate_registry::{CallerRegistry, DnsNameRange, DnsNames, DnsQuery, DnsResponse, Sender, TaskPolicy, Tasks};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::{
-    Parts, TimesToLive,
-    digests::TABLE_RANGE,
+    Parts, TimesToLive, instance_filter,
     message::{Answer, Request, Transport, has_answers},
     read_queues::ReadQueues,
     remote_waits,
     server::CONCURRENT_QUERIES,
 };
-use comparison::Comparison;
-use exchange::Exchange;
 use existing_names::{Existing, ExistingNames};
-use groups::{Groups, Permit};
+use groups::Groups;
 use peer_choice::PeerChoice;
 
-pub(crate) use groups::GroupLimit;
+pub(crate) use exchange::Exchange;
+pub(crate) use groups::{GroupLimit, Permit};
+pub(crate) use removals::Removals;
 pub(crate) use wanted::Wanted;
 
 /// How long a client waits for the other member. The least patient clients give up after a second.
@@ -74,8 +73,8 @@ pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// The shortest pause between two lists of new names. Each list makes the other member visit all instances.
 const LIST_PAUSE: Duration = Duration::from_millis(500);
 
-/// The same for tables of digests.
-const TABLE_PAUSE: Duration = Duration::from_millis(1_500);
+/// The same for filters of instances.
+const FILTER_PAUSE: Duration = Duration::from_millis(1_500);
 
 /// The memory of each cache: about 30,000 short responses.
 const CACHE_LEN_MAX: usize = 32 << 20;
@@ -124,7 +123,7 @@ pub(crate) struct Forwarder {
     /// The exchanges with a changed answer, which a flood of invented names would push out of `exchanges`.
     changed: ResponseCache<Question, Option<Sender>, Exchange>,
     names: ExistingNames,
-    comparison: Comparison,
+    pub(crate) removals: Removals,
     page_slot: tokio::sync::Mutex<()>,
     list_slot: Arc<tokio::sync::Mutex<()>>,
     /// The highest revision of all responses; 0 before the first response.
@@ -148,7 +147,7 @@ impl Forwarder {
             exchanges: ResponseCache::new(CACHE_LEN_MAX),
             changed: ResponseCache::new(CACHE_LEN_MAX),
             names: ExistingNames::default(),
-            comparison: Comparison::default(),
+            removals: Removals::default(),
             page_slot: tokio::sync::Mutex::default(),
             list_slot: Arc::default(),
             highest_revision: AtomicU64::new(0),
@@ -170,8 +169,7 @@ impl Forwarder {
         self.peer.current(|| registry.peers_with_quorum())
     }
 
-    /// Forwards a query if that is due, and returns the newest response. Fails if the answer may contain a removed
-    /// instance although the other member responds.
+    /// Forwards a query if that is due, and waits for the response if there is room.
     pub(crate) async fn ask(
         self: &Arc<Self>,
         call: &Call,
@@ -180,31 +178,25 @@ impl Forwarder {
         own_answer: &Answer,
         wanted: impl Fn() -> Wanted,
         wait: Wait,
-    ) -> Result<Option<DnsResponse>, Error> {
+    ) -> Option<Exchange> {
         let registry = call.registry();
         let question = (request.canonical(), request.transport() == Transport::Tcp);
         let (sender, own) = (registry.identity_for_peers(), own_answer.fingerprint());
         let known = || self.known(&question, sender);
-        let newer = || known()?.newest().filter(|it| it.revision > registry.revision());
         if self.peer(registry).is_none() {
-            return Ok(newer());
+            return known();
         }
-        self.keep_comparing(registry);
-        let instances = (own_answer.records.as_deref()).filter(|it| it.service.is_some() && !it.is_empty());
-        let is_confirmed = || instances.is_some_and(|it| self.comparison.confirms(registry, it)) && newer().is_none();
+        self.keep_filtering(registry);
         let mut classified: Option<(usize, Groups)> = None;
         let mut groups = || {
-            if is_confirmed() {
-                return Groups::of_confirmed(call, own_answer);
-            }
             let count = self.names.count();
             classified.take_if(|(earlier_count, _)| *earlier_count != count);
             let (kind, find) = (request.query.query_type(), || self.names.find(&wanted()));
             let classify = || (count, Groups::new(call, kind, own_answer, known().as_ref(), find));
             classified.get_or_insert_with(classify).1
         };
-        let needs_no_wait = known().is_some_and(|it| it.is_current(own)) || wait.room < Room::Ample && is_confirmed();
-        let waiting = (!needs_no_wait).then(&mut groups).and_then(|groups| {
+        let is_current = || known().is_some_and(|exchange| exchange.is_current(own));
+        let waiting = (!is_current()).then(&mut groups).and_then(|groups| {
             let scarce = match wait.room {
                 Room::Exhausted => return None,
                 Room::Scarce => Some(self.acquire(&self.scarce_waiting, registry, groups)?),
@@ -218,46 +210,34 @@ impl Forwarder {
                     self.start(registry, &question, client, own, slot);
                     break;
                 }
-                if is_confirmed() {
-                    return;
-                }
                 sleep(CHECK_INTERVAL).await;
             }
             if let Some(exchange) = known() {
-                exchange.wait().await;
+                exchange.wait(WAIT_MAX).await;
             }
         };
         if waiting.is_some() {
             let _wait = remote_waits::begin();
-            // A query that is forwarded at once has the full time of its exchange.
-            let _is_in_time = timeout_at(wait.deadline + CHECK_INTERVAL, forwarding).await;
+            let _is_in_time = timeout_at(wait.deadline, forwarding).await;
         } else {
             // Only starts the query, for later clients.
             forwarding.now_or_never();
         }
-        let is_doubtful = || {
-            newer().map_or(instances.is_some(), |it| has_answers(&it.message))
-                && !known().is_some_and(|exchange| exchange.is_best_available(own))
-                && !is_confirmed()
-        };
+        let has_instances = (own_answer.records.as_deref()).is_some_and(|it| it.service.is_some() && !it.is_empty());
         // This wait happens once, and so needs no room.
-        while self.comparison.expects_first_table() && is_doubtful() {
+        while has_instances && self.removals.expects_first_filter() && !is_current() {
             sleep(CHECK_INTERVAL).await;
         }
-        if is_doubtful() && self.comparison.has_table() && self.peer(registry).is_some() {
-            let message = "this member is behind, and could not confirm the answer: ask again, or use another member";
-            return Err(Error::new(Reason::Overloaded, message));
-        }
-        Ok(newer())
+        known()
     }
 
     /// The team and the service that a name belongs to.
-    pub(crate) fn groups_of_name(&self, call: &Call, wanted: &Wanted) -> Groups {
+    pub(crate) fn groups_of_name(&self, call: &Call, wanted: &Wanted, team: impl FnOnce(&ServiceKey) -> u64) -> Groups {
         let existing = self
             .names
             .find(wanted)
             .or_else(|| wanted.unfiltered_service(call.registry()).map(Existing::Service));
-        Groups::of_name(call, wanted, existing)
+        Groups::of_name(call, wanted, existing, team)
     }
 
     /// Forwards a question, unless another query has just done so.
@@ -291,21 +271,23 @@ impl Forwarder {
         self.tasks.spawn("dns-forward", TaskPolicy::Expendable, task);
     }
 
-    /// Requests tables of digests while this member is behind and has queries.
-    fn keep_comparing(self: &Arc<Self>, registry: &CallerRegistry) {
-        let Some(run) = self.comparison.note_query(registry) else {
+    /// Requests filters while this member is behind and has queries.
+    fn keep_filtering(self: &Arc<Self>, registry: &CallerRegistry) {
+        let Some(id) = self.removals.note_query(registry) else {
             return;
         };
         let this = Arc::clone(self);
-        self.tasks.spawn("dns-digests", TaskPolicy::Expendable, async move {
-            while let Some(registry) = this.comparison.caller_for_update(run, |it| this.peer(it).is_some()) {
-                let (table, duration) = this.fetch_names(&registry, TABLE_RANGE).await;
-                let pause = (duration * PAUSE_FACTOR).clamp(TABLE_PAUSE, 2 * TIMEOUT);
-                // A table that has waited out a pause of this process is outdated.
-                let table = table.filter(|_| duration <= TIMEOUT).map(|it| it.hashes);
-                this.comparison
-                    .update(run, registry, table.unwrap_or_default(), pause + TIMEOUT)
+        self.tasks.spawn("dns-filters", TaskPolicy::Expendable, async move {
+            while let Some(registry) = this.removals.next_caller(id, |it| this.peer(it).is_some()) {
+                let own = registry.catalog().ok();
+                let (known, readable) = own
+                    .map(|own| (this.removals.known_checksum(&own), own.readable().clone()))
+                    .unzip();
+                let (response, duration) = this
+                    .fetch_names(&registry, instance_filter::request(known.flatten()))
                     .await;
+                let pause = (duration * PAUSE_FACTOR).clamp(FILTER_PAUSE, 2 * TIMEOUT);
+                this.removals.update(id, response, readable, pause);
                 sleep(pause).await;
             }
         });
@@ -417,7 +399,7 @@ impl Forwarder {
                 return end(response);
             }
             let Some(_place) = self.long_queued.acquire(groups) else {
-                return exchange.cancel();
+                return end(None);
             };
             let mut turns = Vec::new();
             for group in groups.keys() {

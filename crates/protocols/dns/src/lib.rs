@@ -3,10 +3,10 @@
 //! The gateway admits each query. The records of a service are encoded once, and used until it changes. There is no
 //! recursion: other names are refused.
 
-mod digests;
 mod directory;
 mod forwarder;
 mod hosts;
+mod instance_filter;
 mod labels;
 mod message;
 mod name;

@@ -9,12 +9,14 @@ use std::{
     time::Duration,
 };
 
-use quorate_gateway::Gateway;
-use quorate_registry::{CallerKey, CallerLimit, Share, Shares};
+use quorate_gateway::{Gateway, ResponseCache};
+use quorate_model::ServiceKey;
+use quorate_registry::{CallerKey, CallerLimit, CallerRegistry, Share, Shares};
 use tokio::time::Instant;
 
 use super::{
-    forwarder::GroupLimit,
+    forwarder::{GroupLimit, Permit},
+    name_list::team_of,
     server::{CONCURRENT_QUERIES, Place},
 };
 
@@ -22,27 +24,41 @@ use super::{
 /// delay all addresses.
 pub(crate) const RESERVED_QUERIES: usize = 512;
 
-/// An address counts as delayed for this time after a query has waited as long for its first turn. An uncached query
-/// needs several turns.
-const DELAY_MAX: Duration = Duration::from_millis(100);
+/// An address is delayed if a query waits longer for its first turn. An uncached query needs several turns.
+const DELAY_MAX: Duration = Duration::from_millis(250);
+
+/// An address stays delayed for this time after its last late or refused query.
+const DELAYED_FOR: Duration = Duration::from_millis(500);
 
 /// An address with at most this many queries is not the cause of its delay. dnsmasq forwards 150 at a time.
 const FEW_QUERIES: usize = 160;
 
-/// The queries of delayed addresses for unknown names. Further queries get `SERVFAIL`.
-const DELAYED_UNKNOWN_MAX: usize = 64;
+/// The queries of delayed addresses for unknown names that wait for their first turn. Further queries get `SERVFAIL`.
+const DELAYED_UNKNOWN_MAX: usize = 128;
 
-/// Finding the teams of refused queries takes at most half of the time, apart from this advance for bursts.
-const SORTING_ADVANCE: Duration = Duration::from_millis(50);
+/// Sorting queries into groups happens outside the turns, and so may take only this fraction of the time.
+const SORTING_DIVISOR: u32 = 3;
 
-/// The longest time that a refused query counts for. Beyond that, the thread has lost its processor.
-const SORTING_TIME_MAX: Duration = Duration::from_millis(1);
+/// The time whose fraction a burst may use in advance.
+const SORTING_ADVANCE: Duration = Duration::from_millis(100);
+
+/// The cached teams of services: a few MiB. Finding a team visits all roles.
+const TEAMS_LEN_MAX: usize = 4 << 20;
+const TEAM_LEN: usize = 200;
+const TEAM_AGE_MAX: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Default)]
+pub(crate) struct Permits {
+    reserved: Option<Permit>,
+    queued: Option<Permit>,
+}
 
 #[derive(Debug)]
 pub(crate) struct Overload {
     shares: Arc<Shares>,
     reserve: GroupLimit,
     delayed_unknown: GroupLimit,
+    teams: ResponseCache<ServiceKey, Instant, u64>,
     state: Mutex<State>,
 }
 
@@ -59,6 +75,7 @@ impl Overload {
             shares: gateway.new_limit(CallerLimit::Requests, CONCURRENT_QUERIES),
             reserve: GroupLimit::new(RESERVED_QUERIES),
             delayed_unknown: GroupLimit::new(DELAYED_UNKNOWN_MAX),
+            teams: ResponseCache::new(TEAMS_LEN_MAX),
             state: Mutex::new(State {
                 delayed_at: HashMap::new(),
                 sorting_paid_at: Instant::now(),
@@ -70,34 +87,67 @@ impl Overload {
     pub(crate) fn enter(&self, caller: CallerKey) -> Option<(Place, Option<Share>)> {
         let now = Instant::now();
         let (share, mut state) = (self.shares.acquire(caller, 1).ok(), self.state());
-        state.delayed_at.retain(|_, at| now - *at < DELAY_MAX);
-        let may_sort = state.sorting_paid_at < now + SORTING_ADVANCE;
+        state.delayed_at.retain(|_, at| now - *at < DELAYED_FOR);
         let place = Place::Udp {
             has_share: share.is_some(),
-            is_delayed: may_sort && state.delayed_at.contains_key(&caller),
+            is_delayed: state.delayed_at.contains_key(&caller),
         };
-        (share.is_some() || may_sort).then_some((place, share))
+        (!place.is_contended() || state.sorting_paid_at < now + SORTING_ADVANCE).then_some((place, share))
     }
 
-    /// The further limit of a query.
-    pub(crate) fn limit(&self, place: Place, is_unknown: bool) -> Option<&GroupLimit> {
-        match place {
-            Place::Udp { is_delayed: true, .. } if is_unknown => Some(&self.delayed_unknown),
-            Place::Udp { has_share: false, .. } => Some(&self.reserve),
-            Place::Udp { .. } | Place::Tcp(_) => None,
+    pub(crate) fn team_of(&self, registry: &CallerRegistry, key: &ServiceKey) -> u64 {
+        self.teams
+            .get(key, |at| at.elapsed() < TEAM_AGE_MAX)
+            .unwrap_or_else(|| {
+                let team = registry.catalog().map_or(0, |catalog| {
+                    // Roles distinguish the letter case.
+                    let exact = catalog.services_in_any_case(&key.namespace, &key.service).next();
+                    team_of(&catalog, exact.unwrap_or(key))
+                });
+                self.teams.insert(key.clone(), Instant::now(), team, TEAM_LEN);
+                team
+            })
+    }
+
+    /// The permits for a contended place; none if the query is refused.
+    pub(crate) fn admit(
+        &self,
+        caller: CallerKey,
+        place: Place,
+        arrived_at: Instant,
+        is_unknown: bool,
+        acquire: impl Fn(&GroupLimit) -> Option<Permit>,
+    ) -> Option<Permits> {
+        let acquire_if = |is_needed: bool, limit| {
+            if is_needed {
+                acquire(limit).map(Some)
+            } else {
+                Some(None)
+            }
+        };
+        let queued = acquire_if(place.is_delayed() && is_unknown, &self.delayed_unknown);
+        let reserved = acquire_if(!place.has_share(), &self.reserve);
+        let mut state = self.state();
+        // A pause of the process must not count in full.
+        let time = arrived_at.elapsed().min(SORTING_ADVANCE);
+        state.sorting_paid_at = state.sorting_paid_at.max(arrived_at) + time * SORTING_DIVISOR;
+        if queued.is_none() {
+            state.delayed_at.insert(caller, arrived_at);
         }
+        Some(Permits {
+            reserved: reserved?,
+            queued: queued?,
+        })
     }
 
-    pub(crate) fn note_first_turn(&self, caller: CallerKey, arrived_at: Instant) {
+    /// Returns the permit that the query keeps.
+    pub(crate) fn begin_first_turn(&self, caller: CallerKey, arrived_at: Instant, permits: Permits) -> Option<Permit> {
         let now = Instant::now();
         if now - arrived_at > DELAY_MAX && self.shares.used_by(caller) > FEW_QUERIES {
             self.state().delayed_at.insert(caller, now);
         }
-    }
-
-    pub(crate) fn note_refusal(&self, arrived_at: Instant) {
-        let mut state = self.state();
-        state.sorting_paid_at = state.sorting_paid_at.max(arrived_at) + 2 * arrived_at.elapsed().min(SORTING_TIME_MAX);
+        drop(permits.queued);
+        permits.reserved
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

@@ -14,7 +14,8 @@ use rand::{SeedableRng as _, rngs::StdRng};
 use tokio::sync::oneshot;
 
 use super::{
-    Hosts, Parts, QUERY, Resolver, TimesToLive, digests, forwarder::TIMEOUT, name_list, server::CONCURRENT_QUERIES,
+    Hosts, Parts, QUERY, Resolver, TimesToLive, forwarder::TIMEOUT, instance_filter, name_list,
+    server::CONCURRENT_QUERIES,
 };
 
 /// Each combination of settings has a resolver with its own caches. Usually, all members have the same settings.
@@ -40,13 +41,17 @@ pub async fn serve_peers(mut queries: DnsQueries, gateway: Gateway, tasks: Tasks
         resolver
     };
     let queries = stream::poll_fn(move |context| queries.poll_recv(context));
+    let mut salt = 0_u32;
     let served = queries.for_each_concurrent(CONCURRENT_QUERIES, move |request| match request {
         DnsRequest::Answer(query, reply) => {
             let (positive, negative) = (query.ttl, query.negative_ttl);
             let resolver = resolver_with(TimesToLive { positive, negative }, &query.datacenter);
             respond(reply, async move { resolver.respond_to_peer(&query).await }).boxed()
         }
-        DnsRequest::ListNames(range, sender, reply) => respond(reply, list_names(gateway, range, sender)).boxed(),
+        DnsRequest::ListNames(range, sender, reply) => {
+            salt = salt.wrapping_add(1);
+            respond(reply, list_names(gateway, range, sender, salt)).boxed()
+        }
     });
     served.await;
 }
@@ -58,10 +63,10 @@ async fn respond<T>(reply: oneshot::Sender<T>, responding: impl Future<Output = 
     }
 }
 
-async fn list_names(gateway: &Gateway, range: DnsNameRange, sender: Option<Sender>) -> Option<DnsNames> {
-    // All members count as one caller each for lists, pages and tables, which wait neither for each other nor for a client.
-    let is_table = range == digests::TABLE_RANGE;
-    let caller = Ipv4Addr::new(0, 0, is_table.into(), range.first_hash.is_some().into());
+async fn list_names(gateway: &Gateway, range: DnsNameRange, sender: Option<Sender>, salt: u32) -> Option<DnsNames> {
+    // All members count as one caller each for lists, pages and filters, so that these wait for no other work.
+    let is_filter = instance_filter::is_request(range);
+    let caller = Ipv4Addr::new(0, 0, is_filter.into(), (is_filter || range.first_hash.is_some()).into());
     let connection = ClientConnection::from(SocketAddr::from((caller, 0)));
     let admitted = gateway
         .admit(QUERY, Credentials::forwarded(&connection, sender), Some(TIMEOUT))
@@ -69,8 +74,10 @@ async fn list_names(gateway: &Gateway, range: DnsNameRange, sender: Option<Sende
     let call = admitted.ok().filter(|call| call.registry().is_ready())?;
     let listing = async {
         let (worker, catalog) = (call.worker().await?, call.registry().catalog()?);
-        if is_table {
-            return worker.run(move || digests::table_for_peer(&catalog)).await;
+        if is_filter {
+            return worker
+                .run(move || instance_filter::respond(&catalog, range, salt))
+                .await;
         }
         worker.run(move || name_list::list_for_peer(&catalog, range)).await
     };

@@ -25,9 +25,11 @@ use quorate_model::{
 use quorate_registry::{CallerRegistry, InstancesVersion, ReadableCatalog, domain_name::Selection};
 
 use super::{
-    digests::Source,
+    forwarder::Removals,
     hosts::{ADDRESSES_MAX, Hosts, NAMES_OF_SERVICE_MAX},
+    instance_filter::{self, InstanceFilter},
     name::{self, Domain, Subject},
+    records::Omitted,
 };
 
 /// The work that a query does itself, in instances: about a millisecond.
@@ -91,6 +93,10 @@ pub(crate) struct Reader<'a> {
     /// The requested prepared query, if it is resolved already. It is used unless its definition has changed.
     pub(crate) resolved: Option<Arc<ResolvedQuery>>,
     pub(crate) sources: Sources,
+    /// [`Removals::generation`] before the read.
+    pub(crate) generation: u64,
+    filters: Vec<Arc<InstanceFilter>>,
+    has_omitted: bool,
 }
 
 /// The versions of everything that a reader has used.
@@ -166,6 +172,7 @@ impl<'a> Reader<'a> {
         registry: &'a CallerRegistry,
         catalog: &'a ReadableCatalog,
         datacenter: &'a str,
+        removals: &Removals,
         budget: usize,
     ) -> Self {
         let sources = Sources {
@@ -186,6 +193,9 @@ impl<'a> Reader<'a> {
             ttl: None,
             resolved: None,
             sources,
+            generation: removals.generation(),
+            filters: removals.filters_after(catalog.revision(), catalog),
+            has_omitted: false,
         }
     }
 
@@ -197,6 +207,17 @@ impl<'a> Reader<'a> {
     /// The endpoints of a name; none if it does not exist. Follows their host names in our domains.
     pub(crate) fn read(&mut self, domain: Domain, subject: &Subject) -> Option<Vec<Endpoint>> {
         self.read_at(0, domain, subject)
+    }
+
+    /// The instances that the result of [`Self::read`] lacks.
+    pub(crate) fn omitted(&self, endpoints: &[Endpoint]) -> Omitted {
+        if !self.has_omitted {
+            Omitted::Nothing
+        } else if endpoints.iter().all(|it| self.targets(&it.host).is_empty()) {
+            Omitted::All
+        } else {
+            Omitted::Part
+        }
     }
 
     /// The host names of these endpoints that have to be looked up.
@@ -278,6 +299,14 @@ impl<'a> Reader<'a> {
                 self.aliases.insert(host.to_owned(), targets);
             }
         }
+    }
+
+    /// Whether the majority has removed a selected instance.
+    fn omits(&mut self, instance: &ResolvedInstance) -> bool {
+        let digest = self.filters.first().and_then(|_| instance_filter::digest(instance));
+        let is_removed = digest.is_some_and(|digest| !self.filters.iter().all(|it| it.may_contain(digest)));
+        self.has_omitted |= is_removed;
+        is_removed
     }
 
     fn may_read_nodes(&self) -> bool {
@@ -382,6 +411,9 @@ impl<'a> Reader<'a> {
                             endpoints.push(endpoint);
                         }
                     }
+                    if endpoints.len() > first && self.omits(&instance) {
+                        endpoints.truncate(first);
+                    }
                 }
                 Domain::Consul => endpoints.extend(self.consul_endpoint(&instance, selection)),
             }
@@ -409,7 +441,7 @@ impl<'a> Reader<'a> {
         let node_health = node
             .effect_on(&instance.instance)
             .map_or(Health::Passing, Impairment::health);
-        if !is_selected || node_health == Health::Critical {
+        if !is_selected || node_health == Health::Critical || self.omits(instance) {
             return None;
         }
         let weight = instance.exact_weights().at(worst_of([instance.health(), node_health]));
@@ -491,15 +523,6 @@ impl Sources {
             self.revision.fetch_max(catalog.revision().get(), Ordering::Relaxed);
         }
         are_current
-    }
-
-    pub(crate) fn services_and_queries(&self) -> Vec<Source> {
-        let services = (self.services.iter()).map(|(namespace, service, _)| Source::service(namespace, service));
-        let queries = self
-            .queries
-            .iter()
-            .filter_map(|(_, revision)| revision.map(Source::query));
-        services.chain(queries).collect()
     }
 
     /// The approximate memory in bytes.

@@ -16,7 +16,6 @@ use quorate_model::{Address, ServiceKey};
 use rand::{Rng, seq::SliceRandom as _};
 
 use super::{
-    digests::Source,
     name::{self, Domain},
     reader::{Endpoint, used_hosts},
 };
@@ -44,13 +43,21 @@ const PRIORITY: u16 = 1;
 /// How often secondary servers refresh, retry and expire their copy of the domain. There are none.
 const SECONDARY_TIMES: [u32; 3] = [3_600, 600, 86_400];
 
+/// The instances of the own state that records lack, because the majority has removed these instances.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Omitted {
+    #[default]
+    Nothing,
+    Part,
+    All,
+}
+
 /// The answers to a question, with the addresses of the names in them.
 #[derive(Debug, Default)]
 pub(crate) struct Records {
     /// The service that the name stands for.
     pub(crate) service: Option<ServiceKey>,
-    /// The services and prepared queries that were read for the records.
-    pub(crate) sources: Vec<Source>,
+    pub(crate) omitted: Omitted,
     /// False if the records follow from the name alone, or from the list of members.
     pub(crate) is_from_catalog: bool,
     ttl: u32,
@@ -201,7 +208,7 @@ impl Records {
 
     /// The approximate memory in bytes.
     pub(crate) fn memory(&self) -> usize {
-        self.encoded_len() + size_of_val(&*self.answers) + size_of_val(&*self.targets) + size_of_val(&*self.sources)
+        self.encoded_len() + size_of_val(&*self.answers) + size_of_val(&*self.targets)
     }
 
     /// The approximate length of all records in a response.

@@ -31,11 +31,11 @@ use super::{
     labels::{Labels, ReadKind},
     message::{Answer, Request},
     name::{self, Domain, Subject, reverse_address},
-    overload::Overload,
+    overload::{Overload, Permits},
     pauses::Pauses,
     read_queues::{ReadQueues, has_backlog},
     reader::{self, Endpoint, LONG_BUDGET, Reader, ResolvedQuery, SHORT_BUDGET, Sources},
-    records::{self, Records},
+    records::{self, Omitted, Records},
     server::Place,
     templates::Templates,
 };
@@ -66,7 +66,7 @@ const CACHE_LEN_MAX: usize = 16 << 20;
 /// The memory for the labels of the services that have had a backlog of queries.
 const LABELS_LEN_MAX: usize = 4 << 20;
 
-/// How long the records of host names and of nodes are cached. Their versions cover neither lookups nor the directory.
+/// How long records are cached whose versions are incomplete: of host names, of nodes, and without omitted instances.
 const UNVERSIONED_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// The instances that a query without a filter reads without queueing: about a tenth of a millisecond.
@@ -100,6 +100,8 @@ struct Version {
     services: Vec<ServiceKey>,
     permission: Permission,
     sources: Sources,
+    /// That of the filters of removed instances.
+    generation: u64,
     expires: Option<Instant>,
 }
 
@@ -164,32 +166,34 @@ impl Resolver {
             Ok(call) => call,
             Err(error) => return Some(failed(error)),
         };
-        let mut permit = None;
-        if let Place::Udp { has_share, is_delayed } = place
-            && (is_delayed || !has_share)
-        {
-            let groups = self.forwarder.groups_of_name(&call, &self.wanted(&call, request));
-            if let Some(limit) = self.overload.limit(place, groups.is_unknown) {
-                permit = self.forwarder.acquire(limit, call.registry(), groups);
-                if permit.is_none() {
-                    self.overload.note_refusal(arrived_at);
-                    return has_share.then(|| request.respond(&ResponseCode::ServFail.into(), 0));
-                }
-            }
-        }
+        let sort = || {
+            // Filling in a template costs too much outside the turns of the caller.
+            let wanted = Wanted::of(request.query.name(), &self.datacenter);
+            let groups = self
+                .forwarder
+                .groups_of_name(&call, &wanted, |key| self.overload.team_of(call.registry(), key));
+            self.overload
+                .admit(call.caller(), place, arrived_at, groups.is_unknown, |limit| {
+                    self.forwarder.acquire(limit, call.registry(), groups)
+                })
+        };
+        let Some(permits) = (if place.is_contended() {
+            sort()
+        } else {
+            Some(Permits::default())
+        }) else {
+            return place
+                .has_share()
+                .then(|| request.respond(&ResponseCode::ServFail.into(), 0));
+        };
         let handler = async {
-            let _permit = permit;
-            self.overload.note_first_turn(call.caller(), arrived_at);
+            let _reserved = self.overload.begin_first_turn(call.caller(), arrived_at, permits);
             if self.forwarder.is_needed(call.registry()) || self.pauses.recovering_for().is_some() {
                 return Box::pin(self.newest_response(&call, request, source, place.wait())).await;
             }
             Ok(request.respond(&self.answer(&call, request).await?, self.draw()))
         };
         Some(call.run(handler).await.unwrap_or_else(failed))
-    }
-
-    fn wanted(&self, call: &Call, request: &Request<'_>) -> Wanted {
-        Wanted::of(request.query.name(), &self.datacenter, call.registry(), &self.templates)
     }
 
     /// Answers from the state of this member.
@@ -210,6 +214,7 @@ impl Resolver {
     ) -> Option<(Domain, Arc<Records>)> {
         self.cache.get(key, |version| {
             let is_current = version.expires.is_none_or(|expires| Instant::now() < expires)
+                && version.generation == self.forwarder.removals.generation()
                 && registry.catalog_with(version.permission.clone()).is_ok_and(|catalog| {
                     let since = since.unwrap_or(catalog.revision());
                     version.sources.are_current(registry, &catalog, since)
@@ -373,7 +378,13 @@ impl Resolver {
             }
             catalog = registry.catalog_with(permission.clone())?;
         }
-        let mut reader = Reader::new(registry, &catalog, &self.datacenter, SHORT_BUDGET);
+        let mut reader = Reader::new(
+            registry,
+            &catalog,
+            &self.datacenter,
+            &self.forwarder.removals,
+            SHORT_BUDGET,
+        );
         reader.resolved.clone_from(&question.resolved);
         reader.needs_instances = question.kind == RecordType::SRV || asks_for_hosts(question.kind);
         let endpoints = reader.read(question.domain, &question.subject);
@@ -397,7 +408,13 @@ impl Resolver {
             registry.clone(),
         );
         let work = move || {
-            let mut reader = Reader::new(&registry, &catalog, &this.datacenter, LONG_BUDGET);
+            let mut reader = Reader::new(
+                &registry,
+                &catalog,
+                &this.datacenter,
+                &this.forwarder.removals,
+                LONG_BUDGET,
+            );
             reader.resolved.clone_from(&question.resolved);
             let endpoints = reader.read(question.domain, &question.subject)?;
             // A worker does not wait for the lookups.
@@ -495,14 +512,16 @@ impl Resolver {
             );
         }
         (records.service, records.is_from_catalog) = (services.first().cloned(), true);
-        records.sources = reader.sources.services_and_queries();
+        records.omitted = reader.omitted(endpoints);
+        let is_versioned = is_service && names.is_empty() && records.omitted == Omitted::Nothing;
         let (records, sources) = (Arc::new(records), reader.sources);
         let memory = records.memory() + sources.memory() + 2 * key.len();
         let version = Version {
             services,
             permission,
             sources,
-            expires: (!is_service || !names.is_empty()).then(|| Instant::now() + UNVERSIONED_AGE_MAX),
+            generation: reader.generation,
+            expires: (!is_versioned).then(|| Instant::now() + UNVERSIONED_AGE_MAX),
         };
         self.cache.insert(key, version, (domain, Arc::clone(&records)), memory);
         records

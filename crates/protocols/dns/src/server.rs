@@ -53,6 +53,19 @@ pub fn answer_datagrams<'a>(dns: &'a Dns, queries: BoxStream<'a, Datagram>) -> B
 // === impl Place ===
 
 impl Place {
+    pub(crate) fn has_share(self) -> bool {
+        !matches!(self, Self::Udp { has_share: false, .. })
+    }
+
+    pub(crate) fn is_delayed(self) -> bool {
+        matches!(self, Self::Udp { is_delayed: true, .. })
+    }
+
+    /// Whether the name of the query decides if the query runs.
+    pub(crate) fn is_contended(self) -> bool {
+        self.is_delayed() || !self.has_share()
+    }
+
     fn transport(self) -> Transport {
         match self {
             Self::Udp { .. } => Transport::Udp,

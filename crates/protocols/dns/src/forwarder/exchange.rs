@@ -8,16 +8,11 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use super::WAIT_MAX;
-
 /// A question is forwarded once in this time, unless the own answer changes.
 const FORWARD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Clients do not wait while the last response is younger. The state of a ready member may be older.
 const CURRENT_FOR: Duration = Duration::from_secs(3);
-
-/// How long a confirmed answer is usable if no newer answer arrives. The state of a ready member may be about as old.
-const USABLE_FOR: Duration = Duration::from_secs(6);
 
 /// An older message is requested again: its fingerprint does not cover the addresses of host names.
 const MESSAGE_AGE_MAX: Duration = Duration::from_secs(10);
@@ -27,14 +22,12 @@ const OVERHEAD_LEN: usize = 400;
 
 /// Shared by all queries with the same question. Cheap to clone.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Exchange(watch::Sender<State>);
+pub(crate) struct Exchange(watch::Sender<State>);
 
 #[derive(Debug, Default)]
 struct State {
     forwarded_at: Option<Instant>,
     is_pending: bool,
-    /// The end of the last query, if that has failed.
-    failed_at: Option<Instant>,
     /// Outlasts later failures, so that a lost packet does not bring a removed instance back.
     newest: Option<DnsResponse>,
     /// The arrival of its message; none if the response has only confirmed the own answer.
@@ -53,21 +46,26 @@ impl Exchange {
     }
 
     pub(super) fn is_current(&self, own: u64) -> bool {
-        self.0.borrow().is_confirmed_within(CURRENT_FOR, own)
+        let confirmed = self.0.borrow().confirmed;
+        confirmed.is_some_and(|(at, fingerprint)| fingerprint == own && at.elapsed() < CURRENT_FOR)
     }
 
-    /// Whether the answer is recent, or the link has not carried a newer answer in the time that a client waits.
-    pub(super) fn is_best_available(&self, own: u64) -> bool {
-        let state = self.0.borrow();
-        let is_late = state.is_pending && state.forwarded_at.is_some_and(|at| at.elapsed() >= WAIT_MAX);
-        let has_message = state.received_at.is_some();
-        let has_failed = state.failed_at.is_some_and(|at| at.elapsed() < FORWARD_INTERVAL);
-        is_late || has_failed || state.is_confirmed_within(USABLE_FOR, if has_message { state.own } else { own })
+    /// Whether the last response is no longer current, and the own answer has changed since.
+    pub(crate) fn predates(&self, own: u64) -> bool {
+        let confirmed = self.0.borrow().confirmed;
+        confirmed.is_some_and(|(at, fingerprint)| fingerprint != own && at.elapsed() >= CURRENT_FOR)
+    }
+
+    pub(crate) fn has_answer(&self, fingerprint: u64) -> bool {
+        (self.0.borrow().newest.as_ref()).is_some_and(|it| it.fingerprint == fingerprint)
     }
 
     /// Whether the question has had a slot lately.
     pub(super) fn is_recent(&self) -> bool {
-        self.0.borrow().forwarded_at.is_some_and(|at| at.elapsed() < USABLE_FOR)
+        self.0
+            .borrow()
+            .forwarded_at
+            .is_some_and(|at| at.elapsed() < 2 * CURRENT_FOR)
     }
 
     /// Returns the known fingerprints if the caller has to forward the query.
@@ -86,7 +84,7 @@ impl Exchange {
 
     pub(super) fn end(&self, response: Option<DnsResponse>) {
         self.0.send_modify(|state| {
-            (state.is_pending, state.failed_at) = (false, response.is_none().then(Instant::now));
+            state.is_pending = false;
             let Some(new) = response else { return };
             state.confirmed = state.forwarded_at.zip(Some(state.own));
             match &mut state.newest {
@@ -99,21 +97,16 @@ impl Exchange {
         });
     }
 
-    /// Ends a query for which this member has no room.
-    pub(super) fn cancel(&self) {
-        self.0.send_modify(|state| state.is_pending = false);
-    }
-
-    /// Waits for the response to a pending query, until that query is late.
-    pub(super) async fn wait(&self) {
+    /// Waits for the response to a pending query, until that query has the age `age_max`.
+    pub(super) async fn wait(&self, age_max: Duration) {
         let (mut changes, forwarded_at) = (self.0.subscribe(), self.0.borrow().forwarded_at);
         if let Some(at) = forwarded_at {
-            drop(timeout_at(at + WAIT_MAX, changes.wait_for(|state| !state.is_pending)).await);
+            drop(timeout_at(at + age_max, changes.wait_for(|state| !state.is_pending)).await);
         }
     }
 
     /// The newest response, unless that has only confirmed the own answer.
-    pub(super) fn newest(&self) -> Option<DnsResponse> {
+    pub(crate) fn newest(&self) -> Option<DnsResponse> {
         self.0.borrow().newest.clone().filter(|it| !it.message.is_empty())
     }
 
@@ -125,10 +118,6 @@ impl Exchange {
 // === impl State ===
 
 impl State {
-    fn is_confirmed_within(&self, time: Duration, own: u64) -> bool {
-        (self.confirmed).is_some_and(|(at, fingerprint)| fingerprint == own && at.elapsed() < time)
-    }
-
     fn is_due(&self, own: u64) -> bool {
         let has_lost_answer = own != self.own && self.received_at.is_none();
         !self.is_pending && (has_lost_answer || self.forwarded_at.is_none_or(|at| at.elapsed() >= FORWARD_INTERVAL))

@@ -12,10 +12,11 @@ use std::{
 
 use hickory_proto::rr::RecordType;
 use quorate_gateway::Call;
+use quorate_model::ServiceKey;
 use quorate_registry::CallerKey;
 
 use super::{Wanted, exchange::Exchange, existing_names::Existing};
-use crate::{message::Answer, name_list::team_of};
+use crate::{message::Answer, name_list::team_of, records::Omitted};
 
 /// A group gets no more while its use reaches the free capacity, times its weight, divided by this number.
 const WEIGHT_UNIT: usize = 8;
@@ -30,8 +31,6 @@ const FIRST_PERMIT_WEIGHT: usize = 2 * ADDRESS_WEIGHT;
 enum Class {
     /// This member has records of a service of this team.
     Team(u64),
-    /// A table of digests has confirmed the records of this member.
-    Confirmed,
     /// This member lacks a service of this team, or its records.
     New(u64),
     /// A service exists with the requested labels, but has no known records. By team and kind of record.
@@ -92,7 +91,7 @@ impl Groups {
             kind == RecordType::PTR,
         );
         let records = own.records.as_deref();
-        let has_records = records.is_some_and(|it| !it.is_empty());
+        let has_records = records.is_some_and(|it| !it.is_empty() || it.omitted == Omitted::All);
         let service = records.and_then(|it| it.service.as_ref());
         let existing = if has_records {
             service.cloned().map(Existing::Service)
@@ -132,25 +131,15 @@ impl Groups {
         groups
     }
 
-    /// The groups of a question whose own answer is confirmed already. These leave the share of its team to changes.
-    pub(super) fn of_confirmed(call: &Call, own: &Answer) -> Self {
-        let service = own.records.as_ref().map(|it| &it.service);
-        Self {
-            has_own_records: true,
-            ..Self::of(call.caller(), Class::Confirmed, hash(service))
-        }
-    }
-
     /// The groups of a question that has no answer yet.
-    pub(super) fn of_name(call: &Call, wanted: &Wanted, existing: Option<Existing>) -> Self {
+    pub(super) fn of_name(
+        call: &Call,
+        wanted: &Wanted,
+        existing: Option<Existing>,
+        team: impl FnOnce(&ServiceKey) -> u64,
+    ) -> Self {
         let (class, subject) = match (existing, wanted) {
-            (Some(Existing::Service(key)), _) => {
-                let team = call.registry().catalog().map_or(0, |catalog| {
-                    let exact = catalog.services_in_any_case(&key.namespace, &key.service).next();
-                    team_of(&catalog, exact.unwrap_or(&key))
-                });
-                (Class::Team(team), hash(key))
-            }
+            (Some(Existing::Service(key)), _) => (Class::Team(team(&key)), hash(key)),
             (Some(Existing::Host(name)), _) => (Class::Host(0), hash(name)),
             (Some(Existing::Query(name)), _) => (Class::Query, hash(name)),
             (None, Wanted::Name(subject)) => (Class::Other, hash(discriminant(subject))),
@@ -167,7 +156,7 @@ impl Groups {
         let (weight, subject_weight) = match class {
             Class::Team(_) => (24, 3),
             Class::New(_) => (9, 1),
-            Class::Changed | Class::Confirmed | Class::Empty(_) | Class::Host(_) | Class::Query => (6, 1),
+            Class::Changed | Class::Empty(_) | Class::Host(_) | Class::Query => (6, 1),
             Class::Other => (20, 6),
         };
         let levels = [

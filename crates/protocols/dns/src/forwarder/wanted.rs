@@ -22,13 +22,21 @@ pub(crate) enum Wanted {
 }
 
 impl Wanted {
-    pub(crate) fn of(name: &Name, datacenter: &str, registry: &CallerRegistry, templates: &Templates) -> Self {
+    pub(crate) fn of(name: &Name, datacenter: &str) -> Self {
         if let Some(address) = reverse_address(name) {
             return Self::Address(address);
         }
         let subject = parse_labels(name, datacenter).map_or(Subject::Unknown, |(_, subject)| subject);
         let Subject::Query { name, origin: None } = subject else {
             return Self::Name(subject);
+        };
+        Self::Query(None, name)
+    }
+
+    /// Adds the instances of a prepared query.
+    pub(crate) fn with_selection(self, registry: &CallerRegistry, templates: &Templates) -> Self {
+        let Self::Query(_, name) = self else {
+            return self;
         };
         Self::Query(selection_of(&name, registry, templates), name)
     }

@@ -3,15 +3,16 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use hickory_proto::op::ResponseCode;
-use quorate_gateway::{Call, ClientConnection, Credentials, Error};
+use quorate_gateway::{Call, ClientConnection, Credentials, Error, Reason};
 use quorate_registry::{DnsQuery, DnsResponse};
 use tokio::time::{Instant, sleep};
 
 use super::{QUERY, Resolver, TIMEOUT, code};
 use crate::{
-    forwarder::{CHECK_INTERVAL, SHORT_LEN_MAX, Wait},
+    forwarder::{CHECK_INTERVAL, Exchange, SHORT_LEN_MAX, Wait, Wanted},
     hosts,
     message::{Request, Transport},
+    records::Omitted,
 };
 
 impl Resolver {
@@ -34,20 +35,35 @@ impl Resolver {
             wait.deadline += CHECK_INTERVAL;
             call.next_step();
         }
-        let (first_revision, started) = (call.registry().revision(), Instant::now());
+        let (registry, removals) = (call.registry(), &self.forwarder.removals);
+        let (first_version, started) = ((registry.revision(), removals.generation()), Instant::now());
         let mut own = self.answer(call, request).await?;
         // The own lookups may be for replaced host names, and must not use up the time for the other member.
         wait.deadline += started.elapsed().min(hosts::WAIT_MAX);
-        let wanted = || self.wanted(call, request);
-        let other = self.forwarder.ask(call, request, source, &own, wanted, wait).await?;
+        let wanted = || Wanted::of(request.query.name(), &self.datacenter).with_selection(registry, &self.templates);
+        let exchange = self.forwarder.ask(call, request, source, &own, wanted, wait).await;
         // A barrier may have passed this member meanwhile.
-        let revision = call.registry().revision();
-        if revision != first_revision {
+        let revision = registry.revision();
+        if (revision, removals.generation()) != first_version {
             own = self.answer(call, request).await?;
         }
-        let newer = other.filter(|other| other.revision > revision && other.fingerprint != own.fingerprint());
-        let adopted = newer.and_then(|newer| request.adopt(&newer.message, self.draw()));
-        Ok(adopted.unwrap_or_else(|| request.respond(&own, self.draw())))
+        let (fingerprint, omitted) = (own.fingerprint(), own.records.as_ref().map(|it| it.omitted));
+        let may_have_removed_instances = |other: &DnsResponse| {
+            omitted == Some(Omitted::Part)
+                && exchange.as_ref().is_some_and(|it| it.predates(fingerprint))
+                && (registry.catalog()).is_ok_and(|own| !removals.filters_after(other.revision, &own).is_empty())
+        };
+        let newer = exchange.as_ref().and_then(Exchange::newest).filter(|other| {
+            other.revision > revision && other.fingerprint != fingerprint && !may_have_removed_instances(other)
+        });
+        if let Some(adopted) = newer.and_then(|newer| request.adopt(&newer.message, self.draw())) {
+            return Ok(adopted);
+        }
+        if omitted == Some(Omitted::All) && !exchange.is_some_and(|it| it.has_answer(fingerprint)) {
+            let message = "this member is behind, and knows only removed instances: ask again, or use another member";
+            return Err(Error::new(Reason::Overloaded, message));
+        }
+        Ok(request.respond(&own, self.draw()))
     }
 
     /// The response to a query that another member has forwarded; none if this member cannot answer now.

@@ -1,0 +1,132 @@
+//! A Bloom filter of the live instances of a catalog, with which a member that is behind omits removed instances.
+//!
+//! A filter never lacks a live instance. The hashes are part of the protocol between members.
+
+use quorate_model::{ResolvedInstance, Revision};
+use quorate_registry::{DnsNameRange, DnsNames, ReadableCatalog};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+/// A request for the names after this revision asks for a filter.
+const LAST_REVISION: Revision = Revision::new(u64::MAX);
+
+/// A filter of this size contains one of 1,700 removed instances.
+const BITS_PER_INSTANCE: usize = 16;
+
+/// The words of a filter: 2 KiB cost little, and 32 KiB are as much as a page of names.
+const WORDS_MIN: usize = 512;
+const WORDS_MAX: usize = 8_192;
+
+/// The bits that an instance sets. More would cost time, and gain little.
+const PROBES_MAX: u32 = 8;
+
+#[derive(Debug)]
+pub(crate) struct InstanceFilter {
+    /// Equal for filters of the same instances.
+    pub(crate) checksum: u32,
+    /// Filters with different salts contain different removed instances.
+    salt: u32,
+    probes: u32,
+    /// Not empty.
+    words: Vec<u32>,
+}
+
+/// Asks for a filter, unless its checksum is `known`.
+pub(crate) fn request(known: Option<u32>) -> DnsNameRange {
+    DnsNameRange {
+        after: LAST_REVISION,
+        first_hash: known,
+    }
+}
+
+pub(crate) fn is_request(range: DnsNameRange) -> bool {
+    range.after == LAST_REVISION
+}
+
+/// Visits all instances, and so needs a worker.
+pub(crate) fn respond(catalog: &ReadableCatalog, range: DnsNameRange, salt: u32) -> DnsNames {
+    let instances = catalog.all_services().flat_map(|key| catalog.instances(key));
+    let digests: Vec<u64> = instances.filter_map(|instance| digest(&instance)).collect();
+    let filter = InstanceFilter::new(&digests, salt);
+    let is_known = range.first_hash == Some(filter.checksum);
+    DnsNames {
+        hashes: if is_known { Vec::new() } else { filter.encode() },
+        has_more: false,
+        revision: catalog.revision(),
+    }
+}
+
+/// Covers only the service and the endpoints, which are what clients use. None unless the instance is live.
+pub(crate) fn digest(instance: &ResolvedInstance) -> Option<u64> {
+    let key = instance.key();
+    let namespace = xxh3_64_with_seed(key.namespace.as_str().as_bytes(), 0);
+    let service = xxh3_64_with_seed(key.service.as_str().as_bytes(), namespace);
+    let endpoints = instance.spec().endpoints().iter();
+    let digests = endpoints.map(|it| xxh3_64_with_seed(format!("{}:{}", it.address, it.port).as_bytes(), service));
+    (instance.is_available() || instance.is_idle()).then(|| digests.fold(0, u64::wrapping_add))
+}
+
+#[expect(clippy::cast_possible_truncation, reason = "any 32 bits of a hash will do")]
+impl InstanceFilter {
+    fn new(digests: &[u64], salt: u32) -> Self {
+        let len = (digests.len() * BITS_PER_INSTANCE / 32).clamp(WORDS_MIN, WORDS_MAX);
+        let mut filter = Self {
+            checksum: digests.iter().copied().fold(0, u64::wrapping_add) as u32,
+            salt,
+            // The best number is the bits for an instance times ln 2.
+            probes: ((len * 32 * 7 / 10).div_ceil(digests.len().max(1)) as u32).min(PROBES_MAX),
+            words: vec![0; len],
+        };
+        for digest in digests {
+            for (word, bit) in filter.positions(*digest) {
+                filter.words[word] |= bit;
+            }
+        }
+        filter
+    }
+
+    fn encode(&self) -> Vec<u32> {
+        [&[self.checksum, self.salt, self.probes][..], &self.words].concat()
+    }
+
+    pub(crate) fn decode(encoded: &[u32]) -> Option<Self> {
+        let (&[checksum, salt, probes], words) = encoded.split_first_chunk()?;
+        (probes <= PROBES_MAX && !words.is_empty()).then(|| Self {
+            checksum,
+            salt,
+            probes,
+            words: words.to_vec(),
+        })
+    }
+
+    pub(crate) fn may_contain(&self, digest: u64) -> bool {
+        self.positions(digest).all(|(word, bit)| self.words[word] & bit != 0)
+    }
+
+    fn positions(&self, digest: u64) -> impl Iterator<Item = (usize, u32)> + use<> {
+        let (salt, len) = (u64::from(self.salt) << 32, self.words.len());
+        (0..self.probes).map(move |probe| {
+            let hash = xxh3_64_with_seed(&digest.to_le_bytes(), salt | u64::from(probe));
+            ((hash >> 32) as usize % len, 1 << (hash % 32))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn filters_contain_all_live_instances_and_few_removed_instances() {
+        for (count, salts, missed_max) in [(0, 1, 0), (10_000, 1, 15), (100_000, 4, 100)] {
+            let digests = (0..count + 10_000).map(|number: usize| xxh3_64_with_seed(&number.to_le_bytes(), 0));
+            let digests: Vec<_> = digests.collect();
+            let (live, removed) = digests.split_at(count);
+            let filter = |salt| InstanceFilter::decode(&InstanceFilter::new(live, salt).encode()).unwrap();
+            let filters: Vec<_> = (0..salts).map(filter).collect();
+            let is_contained = |digest: &&u64| filters.iter().all(|it| it.may_contain(**digest));
+            assert_eq!(live.iter().filter(is_contained).count(), count);
+            let missed = removed.iter().filter(is_contained).count();
+            assert!(missed <= missed_max, "{missed} beside {count} instances");
+        }
+    }
+}
