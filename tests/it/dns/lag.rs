@@ -209,6 +209,8 @@ async fn start_distant_learner_with(unchanged: usize) -> (Cluster, DnsClient, [P
         register(&cluster, &service, "new", FORWARDED[1], 80, &[]).await;
     }
     dns.wait_for("web.service.quorate.", &["10.0.0.2"]).await;
+    // Until then, queries without room may wait for the first filter.
+    sleep(Duration::from_millis(800)).await;
     (cluster, dns, [link, log])
 }
 
@@ -494,16 +496,37 @@ async fn first_query_after_a_restart_omits_a_removed_instance() {
 
 #[tokio::test]
 #[ignore = "long: dns"]
-async fn late_responses_bring_no_removed_instance_back() {
-    let (cluster, dns, [link, _log]) = start_distant_learner().await;
-    register(&cluster, "web", "new", FORWARDED[1], 80, &[]).await;
-    cluster.run_ok(&["deregister", "web", "--id", "b"]).await;
-    link.set(Direction::ToClient, TrafficMode::Delayed(Duration::from_millis(900)));
-    sleep(Duration::from_secs(6)).await;
-    for name in ["s0.service.quorate.", "s0.service.consul.", "geo-s0.query.consul."] {
+async fn last_filter_applies_to_own_and_forwarded_answers() {
+    let (cluster, dns, _proxies) = start_distant_learner().await;
+    let remove = async |service, id| cluster.run_ok(&["deregister", service, "--id", id]).await;
+    let mut services = query("s1.service.consul.", RecordType::SRV);
+    services.set_edns(Edns::new());
+    assert_eq!(dns.send(&services).await.answers.len(), 2);
+    dns.wait_for("s1.service.consul.", &FORWARDED).await;
+    for (service, id) in [("s1", "new"), ("s2", "b"), ("s3", "b"), ("web", "b")] {
+        remove(service, id).await;
+    }
+    // The learner requests a filter every 1.5 s.
+    sleep(Duration::from_secs(4)).await;
+    register(&cluster, "s3", "returned", "10.0.0.2", 80, &[]).await;
+    sleep(Duration::from_secs(4)).await;
+    cluster.member(1).kill();
+    for name in [
+        "s0.service.quorate.",
+        "geo-s0.query.consul.",
+        "s1.service.consul.",
+        "s3.service.consul.",
+    ] {
         assert_eq!(dns.ask(name, RecordType::A).await.1, ["10.0.0.2"], "{name}");
     }
-    let (code, _) = dns.ask("web.service.consul.", RecordType::A).await;
-    assert_eq!(code, ResponseCode::ServFail, "the learner knows only removed instances");
-    dns.wait_for("web.service.consul.", &FORWARDED[1..]).await;
+    let response = dns.send(&services).await;
+    assert_eq!(answers(&response), ["1 25600 80 0a000002.addr.consul."]);
+    assert!(response.edns.is_some());
+    for (name, kind, code) in [
+        ("s2.service.consul.", RecordType::A, ResponseCode::ServFail),
+        ("s2.service.consul.", RecordType::AAAA, ResponseCode::NoError),
+        ("web.service.quorate.", RecordType::A, ResponseCode::ServFail),
+    ] {
+        assert_eq!(dns.ask(name, kind).await.0, code, "{name} {kind}");
+    }
 }

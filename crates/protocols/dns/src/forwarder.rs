@@ -223,7 +223,8 @@ impl Forwarder {
             // Only starts the query, for later clients.
             forwarding.now_or_never();
         }
-        let has_instances = (own_answer.records.as_deref()).is_some_and(|it| it.service.is_some() && !it.is_empty());
+        let has_instances =
+            (own_answer.records.as_deref()).is_some_and(|it| it.service.is_some() && it.has_own_answers());
         // This wait happens once, and so needs no room.
         while has_instances && self.removals.expects_first_filter() && !is_current() {
             sleep(CHECK_INTERVAL).await;
@@ -278,7 +279,11 @@ impl Forwarder {
         };
         let this = Arc::clone(self);
         self.tasks.spawn("dns-filters", TaskPolicy::Expendable, async move {
-            while let Some(registry) = this.removals.next_caller(id, |it| this.peer(it).is_some()) {
+            while let Some(registry) = this.removals.next_caller(id) {
+                if this.peer(&registry).is_none() {
+                    sleep(CHECK_INTERVAL).await;
+                    continue;
+                }
                 let own = registry.catalog().ok();
                 let (known, readable) = own
                     .map(|own| (this.removals.known_checksum(&own), own.readable().clone()))
@@ -287,6 +292,8 @@ impl Forwarder {
                     .fetch_names(&registry, instance_filter::request(known.flatten()))
                     .await;
                 let pause = (duration * PAUSE_FACTOR).clamp(FILTER_PAUSE, 2 * TIMEOUT);
+                let revision = response.as_ref().map_or(0, |it| it.revision.get());
+                this.highest_revision.fetch_max(revision, Ordering::Relaxed);
                 this.removals.update(id, response, readable, pause);
                 sleep(pause).await;
             }

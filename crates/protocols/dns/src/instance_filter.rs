@@ -2,21 +2,24 @@
 //!
 //! A filter never lacks a live instance. The hashes are part of the protocol between members.
 
-use quorate_model::{ResolvedInstance, Revision};
+use std::{net::IpAddr, sync::Arc};
+
+use quorate_consul_mapping::attributes::Attributes;
+use quorate_model::{Address, AddressKind, ResolvedInstance, Revision, ServiceKey};
 use quorate_registry::{DnsNameRange, DnsNames, ReadableCatalog};
-use xxhash_rust::xxh3::xxh3_64_with_seed;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// A request for the names after this revision asks for a filter.
 const LAST_REVISION: Revision = Revision::new(u64::MAX);
 
-/// A filter of this size contains one of 1,700 removed instances.
-const BITS_PER_INSTANCE: usize = 16;
+/// A filter of this size contains one of 1,700 removed entries.
+const BITS_PER_ENTRY: usize = 16;
 
 /// The words of a filter: 2 KiB cost little, and 32 KiB are as much as a page of names.
 const WORDS_MIN: usize = 512;
 const WORDS_MAX: usize = 8_192;
 
-/// The bits that an instance sets. More would cost time, and gain little.
+/// The bits that an entry sets. More would cost time, and gain little.
 const PROBES_MAX: u32 = 8;
 
 #[derive(Debug)]
@@ -29,6 +32,10 @@ pub(crate) struct InstanceFilter {
     /// Not empty.
     words: Vec<u32>,
 }
+
+/// Computes the entries of a service.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ServiceDigests(u64);
 
 /// Asks for a filter, unless its checksum is `known`.
 pub(crate) fn request(known: Option<u32>) -> DnsNameRange {
@@ -44,8 +51,22 @@ pub(crate) fn is_request(range: DnsNameRange) -> bool {
 
 /// Visits all instances, and so needs a worker.
 pub(crate) fn respond(catalog: &ReadableCatalog, range: DnsNameRange, salt: u32) -> DnsNames {
-    let instances = catalog.all_services().flat_map(|key| catalog.instances(key));
-    let digests: Vec<u64> = instances.filter_map(|instance| digest(&instance)).collect();
+    let mut digests = Vec::new();
+    for key in catalog.all_services() {
+        let service = ServiceDigests::of(key);
+        for instance in catalog.instances(key).iter().filter(|it| is_live(it)) {
+            for endpoint in instance.spec().endpoints() {
+                digests.extend(service.endpoint(&endpoint.address, endpoint.port.get()));
+            }
+            if instance.spec().endpoints().iter().any(|it| it.address.ip().is_none())
+                || Attributes::of(instance).is_some_and(|it| it.uses_node_address)
+            {
+                digests.push(service.indirect());
+            }
+        }
+    }
+    digests.sort_unstable();
+    digests.dedup();
     let filter = InstanceFilter::new(&digests, salt);
     let is_known = range.first_hash == Some(filter.checksum);
     DnsNames {
@@ -55,24 +76,54 @@ pub(crate) fn respond(catalog: &ReadableCatalog, range: DnsNameRange, salt: u32)
     }
 }
 
-/// Covers only the service and the endpoints, which are what clients use. None unless the instance is live.
-pub(crate) fn digest(instance: &ResolvedInstance) -> Option<u64> {
-    let key = instance.key();
-    let namespace = xxh3_64_with_seed(key.namespace.as_str().as_bytes(), 0);
-    let service = xxh3_64_with_seed(key.service.as_str().as_bytes(), namespace);
-    let endpoints = instance.spec().endpoints().iter();
-    let digests = endpoints.map(|it| xxh3_64_with_seed(format!("{}:{}", it.address, it.port).as_bytes(), service));
-    (instance.is_available() || instance.is_idle()).then(|| digests.fold(0, u64::wrapping_add))
+/// Names with an origin select idle copies too.
+pub(crate) fn is_live(instance: &ResolvedInstance) -> bool {
+    instance.is_available() || instance.is_idle()
 }
+
+/// Whether all filters may contain all digests.
+pub(crate) fn may_contain(filters: &[Arc<InstanceFilter>], digests: &[u64]) -> bool {
+    filters
+        .iter()
+        .all(|filter| digests.iter().all(|digest| filter.may_contain(*digest)))
+}
+
+// === impl ServiceDigests ===
+
+impl ServiceDigests {
+    /// The letter case has no effect.
+    pub(crate) fn of(key: &ServiceKey) -> Self {
+        Self(xxh3_64(
+            format!("{}/{}", key.namespace, key.service).to_lowercase().as_bytes(),
+        ))
+    }
+
+    /// The host alone, and with its port unless that is 0.
+    pub(crate) fn endpoint(self, host: &Address, port: u16) -> [u64; 2] {
+        let host = match host.kind() {
+            AddressKind::Ip(IpAddr::V4(ip)) => xxh3_64_with_seed(&ip.to_ipv6_mapped().octets(), self.0),
+            AddressKind::Ip(IpAddr::V6(ip)) => xxh3_64_with_seed(&ip.octets(), self.0),
+            AddressKind::Host(name) => xxh3_64_with_seed(name.as_bytes(), self.0),
+        };
+        [0, port].map(|port| xxh3_64_with_seed(&port.to_le_bytes(), host))
+    }
+
+    /// Marks a service whose answers have addresses of host names or of nodes, which the filter lacks.
+    pub(crate) fn indirect(self) -> u64 {
+        self.0
+    }
+}
+
+// === impl InstanceFilter ===
 
 #[expect(clippy::cast_possible_truncation, reason = "any 32 bits of a hash will do")]
 impl InstanceFilter {
     fn new(digests: &[u64], salt: u32) -> Self {
-        let len = (digests.len() * BITS_PER_INSTANCE / 32).clamp(WORDS_MIN, WORDS_MAX);
+        let len = (digests.len() * BITS_PER_ENTRY / 32).clamp(WORDS_MIN, WORDS_MAX);
         let mut filter = Self {
             checksum: digests.iter().copied().fold(0, u64::wrapping_add) as u32,
             salt,
-            // The best number is the bits for an instance times ln 2.
+            // The best number is the bits for an entry times ln 2.
             probes: ((len * 32 * 7 / 10).div_ceil(digests.len().max(1)) as u32).min(PROBES_MAX),
             words: vec![0; len],
         };
@@ -98,7 +149,12 @@ impl InstanceFilter {
         })
     }
 
-    pub(crate) fn may_contain(&self, digest: u64) -> bool {
+    /// Whether the filter has so few bits for an entry that it contains about 1 % of the removed entries, or more.
+    pub(crate) fn is_dense(&self) -> bool {
+        self.probes < PROBES_MAX
+    }
+
+    fn may_contain(&self, digest: u64) -> bool {
         self.positions(digest).all(|(word, bit)| self.words[word] & bit != 0)
     }
 

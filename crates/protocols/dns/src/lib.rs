@@ -4,6 +4,7 @@
 //! recursion: other names are refused.
 
 mod directory;
+mod encoded_answers;
 mod forwarder;
 mod hosts;
 mod instance_filter;
@@ -19,7 +20,6 @@ mod reader;
 mod records;
 mod remote_waits;
 mod resolver;
-mod rotation;
 mod server;
 mod tcp;
 mod templates;

@@ -1,6 +1,6 @@
 //! DNS messages: parses queries, and assembles responses within the limits of their transport.
 
-use std::sync::Arc;
+use std::{net::IpAddr, sync::Arc};
 
 use hickory_proto::{
     op::{Header, MessageType, OpCode, Query, ResponseCode},
@@ -8,7 +8,11 @@ use hickory_proto::{
     serialize::binary::{BinDecodable as _, BinDecoder},
 };
 
-use super::{QUERY_LEN_MAX, records::Records, rotation::rotate_answers};
+use super::{
+    QUERY_LEN_MAX,
+    encoded_answers::{retain_answers, rotate_answers},
+    records::Records,
+};
 
 /// The longest response over UDP to a client that states no length (RFC 1035).
 const UDP_LEN_MIN: u16 = 512;
@@ -154,6 +158,11 @@ impl<'a> Request<'a> {
         let mut adopted = [&head[..2], &response[2..HEADER_LEN], &head[HEADER_LEN..], records].concat();
         rotate_answers(&mut adopted, head.len(), draw)?;
         Some(adopted)
+    }
+
+    /// A response to this query without the addresses and ports that `is_live` rejects. None if it is malformed.
+    pub(crate) fn retain_answers(&self, response: &[u8], is_live: impl Fn(IpAddr, u16) -> bool) -> Option<Vec<u8>> {
+        retain_answers(response, self.envelope.head.len(), is_live)
     }
 
     pub(crate) fn transport(&self) -> Transport {

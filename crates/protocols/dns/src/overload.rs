@@ -33,7 +33,7 @@ const DELAYED_FOR: Duration = Duration::from_millis(500);
 /// An address with at most this many queries is not the cause of its delay. dnsmasq forwards 150 at a time.
 const FEW_QUERIES: usize = 160;
 
-/// The queries of delayed addresses for unknown names that wait for their first turn. Further queries get `SERVFAIL`.
+/// The queries of delayed addresses for unknown names that wait for their first turn. Further queries are dropped.
 const DELAYED_UNKNOWN_MAX: usize = 128;
 
 /// Sorting queries into groups happens outside the turns, and so may take only this fraction of the time.
@@ -41,6 +41,9 @@ const SORTING_DIVISOR: u32 = 3;
 
 /// The time whose fraction a burst may use in advance.
 const SORTING_ADVANCE: Duration = Duration::from_millis(100);
+
+/// With more received queries that have not begun, sorting stops: the socket must not overflow.
+const BACKLOG_MAX: usize = 384;
 
 /// The cached teams of services: a few MiB. Finding a team visits all roles.
 const TEAMS_LEN_MAX: usize = 4 << 20;
@@ -84,15 +87,16 @@ impl Overload {
     }
 
     /// None if the query has to be dropped at once.
-    pub(crate) fn enter(&self, caller: CallerKey) -> Option<(Place, Option<Share>)> {
+    pub(crate) fn enter(&self, caller: CallerKey, backlog: usize) -> Option<(Place, Option<Share>)> {
         let now = Instant::now();
         let (share, mut state) = (self.shares.acquire(caller, 1).ok(), self.state());
         state.delayed_at.retain(|_, at| now - *at < DELAYED_FOR);
+        let may_sort = backlog <= BACKLOG_MAX && state.sorting_paid_at < now + SORTING_ADVANCE;
         let place = Place::Udp {
             has_share: share.is_some(),
-            is_delayed: state.delayed_at.contains_key(&caller),
+            is_delayed: may_sort && state.delayed_at.contains_key(&caller),
         };
-        (!place.is_contended() || state.sorting_paid_at < now + SORTING_ADVANCE).then_some((place, share))
+        (share.is_some() || may_sort).then_some((place, share))
     }
 
     pub(crate) fn team_of(&self, registry: &CallerRegistry, key: &ServiceKey) -> u64 {

@@ -9,6 +9,7 @@ use std::{
     },
 };
 
+use hickory_proto::rr::RecordType;
 use quorate_consul_mapping::{
     attributes::{self, Attributes, ServiceId, WEIGHT_UNIT},
     copies,
@@ -27,9 +28,9 @@ use quorate_registry::{CallerRegistry, InstancesVersion, ReadableCatalog, domain
 use super::{
     forwarder::Removals,
     hosts::{ADDRESSES_MAX, Hosts, NAMES_OF_SERVICE_MAX},
-    instance_filter::{self, InstanceFilter},
+    instance_filter::{InstanceFilter, ServiceDigests, is_live, may_contain},
     name::{self, Domain, Subject},
-    records::Omitted,
+    records::{Omitted, Records, asks_for},
 };
 
 /// The work that a query does itself, in instances: about a millisecond.
@@ -96,7 +97,7 @@ pub(crate) struct Reader<'a> {
     /// [`Removals::generation`] before the read.
     pub(crate) generation: u64,
     filters: Vec<Arc<InstanceFilter>>,
-    has_omitted: bool,
+    omitted: Vec<Endpoint>,
 }
 
 /// The versions of everything that a reader has used.
@@ -195,7 +196,7 @@ impl<'a> Reader<'a> {
             sources,
             generation: removals.generation(),
             filters: removals.filters_after(catalog.revision(), catalog),
-            has_omitted: false,
+            omitted: Vec::new(),
         }
     }
 
@@ -206,14 +207,30 @@ impl<'a> Reader<'a> {
 
     /// The endpoints of a name; none if it does not exist. Follows their host names in our domains.
     pub(crate) fn read(&mut self, domain: Domain, subject: &Subject) -> Option<Vec<Endpoint>> {
-        self.read_at(0, domain, subject)
+        let mut endpoints = self.read_at(0, domain, subject)?;
+        // Endpoints with the weight 0 must not take the place of omitted endpoints.
+        if self.omitted.iter().any(|it| it.weight > 0) && endpoints.iter().all(|it| it.weight == 0) {
+            endpoints.clear();
+        }
+        // Only the newest filter is sure to contain the instances that have returned.
+        if endpoints.is_empty()
+            && !self.omitted.is_empty()
+            && self.filters.windows(2).any(|it| it[0].checksum != it[1].checksum)
+        {
+            self.filters.truncate(1);
+            self.omitted.clear();
+            self.aliases.clear();
+            return self.read(domain, subject);
+        }
+        Some(endpoints)
     }
 
-    /// The instances that the result of [`Self::read`] lacks.
-    pub(crate) fn omitted(&self, endpoints: &[Endpoint]) -> Omitted {
-        if !self.has_omitted {
+    /// The answers that the records of this kind lack.
+    pub(crate) fn omitted(&self, kind: RecordType, records: &Records) -> Omitted {
+        let answers = |it: &Endpoint| kind == RecordType::SRV || it.host.ip().is_none_or(|ip| asks_for(kind, ip));
+        if !self.omitted.iter().any(answers) {
             Omitted::Nothing
-        } else if endpoints.iter().all(|it| self.targets(&it.host).is_empty()) {
+        } else if records.is_empty() {
             Omitted::All
         } else {
             Omitted::Part
@@ -301,11 +318,11 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Whether the majority has removed a selected instance.
-    fn omits(&mut self, instance: &ResolvedInstance) -> bool {
-        let digest = self.filters.first().and_then(|_| instance_filter::digest(instance));
-        let is_removed = digest.is_some_and(|digest| !self.filters.iter().all(|it| it.may_contain(digest)));
-        self.has_omitted |= is_removed;
+    /// Whether the majority has removed a selected endpoint, as its instance has registered it.
+    fn omits(&mut self, instance: &ResolvedInstance, endpoint: &Endpoint) -> bool {
+        let digests = || ServiceDigests::of(&instance.key().service_key()).endpoint(&endpoint.host, endpoint.port);
+        let is_removed = !self.filters.is_empty() && is_live(instance) && !may_contain(&self.filters, &digests());
+        self.omitted.extend(is_removed.then(|| endpoint.clone()));
         is_removed
     }
 
@@ -407,12 +424,9 @@ impl<'a> Reader<'a> {
                     // Several protocols at one port do not multiply the weight of their instance.
                     let first = endpoints.len();
                     for endpoint in quorate_endpoints(&instance, selection) {
-                        if !endpoints[first..].contains(&endpoint) {
+                        if !endpoints[first..].contains(&endpoint) && !self.omits(&instance, &endpoint) {
                             endpoints.push(endpoint);
                         }
-                    }
-                    if endpoints.len() > first && self.omits(&instance) {
-                        endpoints.truncate(first);
                     }
                 }
                 Domain::Consul => endpoints.extend(self.consul_endpoint(&instance, selection)),
@@ -441,12 +455,15 @@ impl<'a> Reader<'a> {
         let node_health = node
             .effect_on(&instance.instance)
             .map_or(Health::Passing, Impairment::health);
-        if !is_selected || node_health == Health::Critical || self.omits(instance) {
+        if !is_selected || node_health == Health::Critical {
             return None;
         }
         let weight = instance.exact_weights().at(worst_of([instance.health(), node_health]));
         let node_address = node_address.filter(|_| attributes.is_some_and(|it| it.uses_node_address));
         let (address, port) = discovery::address_and_port(&instance.instance);
+        if self.omits(instance, &Endpoint::new(address, port, weight)) {
+            return None;
+        }
         Some(Endpoint::new(node_address.as_ref().unwrap_or(address), port, weight))
     }
 

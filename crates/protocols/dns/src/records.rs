@@ -127,6 +127,11 @@ impl Records {
         self.fingerprint = hash_all(hosts).into();
     }
 
+    /// Whether the own state has answers, even if all are omitted.
+    pub(crate) fn has_own_answers(&self) -> bool {
+        !self.is_empty() || self.omitted == Omitted::All
+    }
+
     pub(crate) fn add_address(&mut self, address: IpAddr) {
         self.push(None, |bytes, ttl| write_address(bytes, &QUESTION, ttl, address));
     }

@@ -177,14 +177,10 @@ impl Resolver {
                     self.forwarder.acquire(limit, call.registry(), groups)
                 })
         };
-        let Some(permits) = (if place.is_contended() {
-            sort()
+        let permits = if place.is_contended() {
+            sort()?
         } else {
-            Some(Permits::default())
-        }) else {
-            return place
-                .has_share()
-                .then(|| request.respond(&ResponseCode::ServFail.into(), 0));
+            Permits::default()
         };
         let handler = async {
             let _reserved = self.overload.begin_first_turn(call.caller(), arrived_at, permits);
@@ -512,7 +508,7 @@ impl Resolver {
             );
         }
         (records.service, records.is_from_catalog) = (services.first().cloned(), true);
-        records.omitted = reader.omitted(endpoints);
+        records.omitted = reader.omitted(kind, &records);
         let is_versioned = is_service && names.is_empty() && records.omitted == Omitted::Nothing;
         let (records, sources) = (Arc::new(records), reader.sources);
         let memory = records.memory() + sources.memory() + 2 * key.len();

@@ -3,6 +3,7 @@
 use std::{
     net::{IpAddr, SocketAddr},
     panic::AssertUnwindSafe,
+    sync::Arc,
 };
 
 use futures::{FutureExt as _, StreamExt as _, future::ready, stream::BoxStream};
@@ -39,10 +40,19 @@ pub struct Datagram {
 ///
 /// The caller must not wait for a client between two responses: other queries are in progress meanwhile.
 pub fn answer_datagrams<'a>(dns: &'a Dns, queries: BoxStream<'a, Datagram>) -> BoxStream<'a, Datagram> {
-    let responses = queries.map(move |query| async move {
-        let (place, _share) = dns.0.overload.enter(query.client.ip().into())?;
-        let bytes = dns.respond(&query.bytes, query.client, place).await?;
-        Some(Datagram { bytes, ..query })
+    // Each query that has not begun has a reference.
+    let backlog = Arc::new(());
+    let responses = queries.map(move |query| {
+        let backlog = Arc::clone(&backlog);
+        async move {
+            let (place, _share) = dns
+                .0
+                .overload
+                .enter(query.client.ip().into(), Arc::strong_count(&backlog))?;
+            drop(backlog);
+            let bytes = dns.respond(&query.bytes, query.client, place).await?;
+            Some(Datagram { bytes, ..query })
+        }
     });
     responses
         .buffer_unordered(CONCURRENT_QUERIES + RESERVED_QUERIES)

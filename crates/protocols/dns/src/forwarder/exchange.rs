@@ -50,10 +50,9 @@ impl Exchange {
         confirmed.is_some_and(|(at, fingerprint)| fingerprint == own && at.elapsed() < CURRENT_FOR)
     }
 
-    /// Whether the last response is no longer current, and the own answer has changed since.
-    pub(crate) fn predates(&self, own: u64) -> bool {
-        let confirmed = self.0.borrow().confirmed;
-        confirmed.is_some_and(|(at, fingerprint)| fingerprint != own && at.elapsed() >= CURRENT_FOR)
+    /// Whether no query has succeeded lately.
+    pub(crate) fn is_old(&self) -> bool {
+        (self.0.borrow().confirmed).is_none_or(|(at, _)| at.elapsed() >= CURRENT_FOR)
     }
 
     pub(crate) fn has_answer(&self, fingerprint: u64) -> bool {

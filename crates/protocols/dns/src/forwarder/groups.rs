@@ -16,7 +16,7 @@ use quorate_model::ServiceKey;
 use quorate_registry::CallerKey;
 
 use super::{Wanted, exchange::Exchange, existing_names::Existing};
-use crate::{message::Answer, name_list::team_of, records::Omitted};
+use crate::{message::Answer, name_list::team_of, records::Records};
 
 /// A group gets no more while its use reaches the free capacity, times its weight, divided by this number.
 const WEIGHT_UNIT: usize = 8;
@@ -91,7 +91,7 @@ impl Groups {
             kind == RecordType::PTR,
         );
         let records = own.records.as_deref();
-        let has_records = records.is_some_and(|it| !it.is_empty() || it.omitted == Omitted::All);
+        let has_records = records.is_some_and(Records::has_own_answers);
         let service = records.and_then(|it| it.service.as_ref());
         let existing = if has_records {
             service.cloned().map(Existing::Service)

@@ -19,7 +19,7 @@ use crate::instance_filter::InstanceFilter;
 /// The updates continue for this time after a query, so that the next burst of a polling client finds a filter.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
-/// Together, these filters show 99 % of the removals even among 100,000 instances.
+/// Together, these filters show 99 % of the removals even among 100,000 entries.
 const FILTERS_MAX: usize = 4;
 
 #[derive(Debug, Default)]
@@ -84,14 +84,10 @@ impl Removals {
     }
 
     /// The last caller, which has the current token; none if the task has to end.
-    pub(super) fn next_caller(
-        &self,
-        id: TaskId,
-        has_peer: impl FnOnce(&CallerRegistry) -> bool,
-    ) -> Option<CallerRegistry> {
+    pub(super) fn next_caller(&self, id: TaskId) -> Option<CallerRegistry> {
         let task = &mut self.state().task;
         let (registry, queried_at) = task.as_ref().filter(|it| it.id == id)?.last_query.clone();
-        if !has_peer(&registry) || queried_at.elapsed() > IDLE_MAX {
+        if registry.is_ready() || queried_at.elapsed() > IDLE_MAX {
             *task = None;
             return None;
         }
@@ -121,7 +117,7 @@ impl Removals {
             .due_at
             .replace(Instant::now() + pause + TIMEOUT + WAIT_MAX)
             .is_none();
-        let Some(filter) = response.and_then(|it| Some((it.revision, InstanceFilter::decode(&it.hashes)?.into())))
+        let Some(filter) = response.and_then(|it| Some((it.revision, Arc::new(InstanceFilter::decode(&it.hashes)?))))
         else {
             return;
         };
@@ -132,6 +128,10 @@ impl Removals {
             FILTERS_MAX - 1
         };
         state.filters.truncate(kept);
+        // Filters of other states lack the instances that have returned since.
+        state
+            .filters
+            .retain(|it| filter.1.is_dense() || it.1.checksum == filter.1.checksum);
         state.filters.push_front(filter);
         state.readable = readable;
         self.generation.fetch_add(1, Ordering::Release);

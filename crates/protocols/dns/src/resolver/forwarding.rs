@@ -3,15 +3,19 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use hickory_proto::op::ResponseCode;
+use quorate_consul_mapping::discovery::MEMBERS_SERVICE;
 use quorate_gateway::{Call, ClientConnection, Credentials, Error, Reason};
+use quorate_model::Revision;
 use quorate_registry::{DnsQuery, DnsResponse};
 use tokio::time::{Instant, sleep};
 
 use super::{QUERY, Resolver, TIMEOUT, code};
 use crate::{
-    forwarder::{CHECK_INTERVAL, Exchange, SHORT_LEN_MAX, Wait, Wanted},
+    forwarder::{CHECK_INTERVAL, SHORT_LEN_MAX, Wait, Wanted},
     hosts,
-    message::{Request, Transport},
+    instance_filter::{ServiceDigests, may_contain},
+    message::{Answer, Request, Transport, has_answers},
+    name::{Subject, parse_labels},
     records::Omitted,
 };
 
@@ -48,22 +52,55 @@ impl Resolver {
             own = self.answer(call, request).await?;
         }
         let (fingerprint, omitted) = (own.fingerprint(), own.records.as_ref().map(|it| it.omitted));
-        let may_have_removed_instances = |other: &DnsResponse| {
-            omitted == Some(Omitted::Part)
-                && exchange.as_ref().is_some_and(|it| it.predates(fingerprint))
-                && (registry.catalog()).is_ok_and(|own| !removals.filters_after(other.revision, &own).is_empty())
+        let only_removed = || {
+            let message = "this member is behind, and knows only removed instances: ask again, or use another member";
+            Error::new(Reason::Overloaded, message)
         };
-        let newer = exchange.as_ref().and_then(Exchange::newest).filter(|other| {
-            other.revision > revision && other.fingerprint != fingerprint && !may_have_removed_instances(other)
-        });
-        if let Some(adopted) = newer.and_then(|newer| request.adopt(&newer.message, self.draw())) {
-            return Ok(adopted);
+        if let Some(exchange) = &exchange
+            && let Some(newer) = exchange.newest()
+            && newer.revision > revision
+            && newer.fingerprint != fingerprint
+            && let Some(adopted) = request.adopt(&newer.message, self.draw())
+        {
+            let is_old = exchange.is_old() && has_answers(&adopted);
+            let live = is_old.then(|| self.without_removed(call, request, &own, newer.revision, &adopted));
+            return live.flatten().map_or(Ok(adopted), |live| {
+                has_answers(&live).then_some(live).ok_or_else(only_removed)
+            });
         }
         if omitted == Some(Omitted::All) && !exchange.is_some_and(|it| it.has_answer(fingerprint)) {
-            let message = "this member is behind, and knows only removed instances: ask again, or use another member";
-            return Err(Error::new(Reason::Overloaded, message));
+            return Err(only_removed());
         }
         Ok(request.respond(&own, self.draw()))
+    }
+
+    /// A forwarded response without the instances that were removed after its revision; none if no filter can tell.
+    fn without_removed(
+        &self,
+        call: &Call,
+        request: &Request<'_>,
+        own: &Answer,
+        revision: Revision,
+        response: &[u8],
+    ) -> Option<Vec<u8>> {
+        let filters = self
+            .forwarder
+            .removals
+            .filters_after(revision, &call.registry().catalog().ok()?);
+        let key = (own.records.as_ref().and_then(|it| it.service.clone())).or_else(|| {
+            let (_, Subject::Service { selections, .. }) = parse_labels(request.query.name(), &self.datacenter)? else {
+                return None;
+            };
+            let [only] = &selections[..] else { return None };
+            Some(only.key())
+        })?;
+        let service = ServiceDigests::of(&key);
+        if key.service.as_str().eq_ignore_ascii_case(MEMBERS_SERVICE) || may_contain(&filters, &[service.indirect()]) {
+            return None;
+        }
+        request.retain_answers(response, |ip, port| {
+            may_contain(&filters, &service.endpoint(&ip.into(), port))
+        })
     }
 
     /// The response to a query that another member has forwarded; none if this member cannot answer now.
