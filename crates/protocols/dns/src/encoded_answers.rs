@@ -3,6 +3,7 @@
 //! Relies on the form of [`super::records::Records`]: only the owners of additional records point into the answers.
 
 use std::{
+    collections::HashMap,
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
     str,
 };
@@ -14,6 +15,9 @@ use super::records::{FIELDS_LEN, POINTER, POINTER_TARGET_MAX};
 /// The place of the number of answers in the header.
 const ANSWER_COUNT_AT: usize = 6;
 const ADDITIONAL_COUNT_AT: usize = 10;
+
+/// The place of the name in an SRV answer: after the owner, the fields, the priority, the weight and the port.
+const TARGET_AT: usize = 2 + FIELDS_LEN + 6;
 
 /// Begins the answers, which start at `start`, with the record that `draw` selects. None if the response is malformed.
 /// So the clients of one response spread their calls.
@@ -38,36 +42,43 @@ pub(crate) fn rotate_answers(response: &mut [u8], start: usize, draw: usize) -> 
     Some(())
 }
 
-/// Keeps the answers whose address and port `is_live` accepts; the port of an address record is 0. If an answer is
-/// removed, so are the additional addresses, for which clients can ask. None if the response is malformed.
+/// Keeps the records whose address and port `is_live` accepts; the port of an address record is 0. None if the response
+/// is malformed.
 pub(crate) fn retain_answers(response: &[u8], start: usize, is_live: impl Fn(IpAddr, u16) -> bool) -> Option<Vec<u8>> {
-    let (mut kept, mut at, mut count) = (response.get(..start)?.to_vec(), start, 0_u16);
-    for _ in 0..read_u16(response, ANSWER_COUNT_AT)? {
-        let record = &response[at..record_end(response, at)?];
-        at += record.len();
-        if endpoint(record).is_none_or(|(address, port)| is_live(address, port)) {
-            kept.extend(record);
+    let (mut kept, mut at) = (response.get(..start)?.to_vec(), start);
+    // The old and the new places of the names in SRV records.
+    let mut moved = HashMap::new();
+    for count_at in [ANSWER_COUNT_AT, ADDITIONAL_COUNT_AT] {
+        let mut count = 0_u16;
+        for _ in 0..read_u16(response, count_at)? {
+            let (place, record) = (at, &response[at..record_end(response, at)?]);
+            at += record.len();
+            let owner = read_u16(record, 0)?.checked_sub(POINTER).map(usize::from);
+            if owner
+                .and(endpoint(record))
+                .is_some_and(|(address, port)| !is_live(address, port))
+            {
+                continue;
+            }
             count += 1;
+            moved.insert(place + TARGET_AT, u16::try_from(kept.len() + TARGET_AT).ok()?);
+            match owner
+                .filter(|owner| *owner >= start)
+                .map(|owner| (owner, moved.get(&owner)))
+            {
+                None => kept.extend(&record[..2]),
+                Some((_, Some(new))) => kept.extend((POINTER | new).to_be_bytes()),
+                // The removed answer with this name has left room for it.
+                Some((owner, None)) => kept.extend(response.get(owner..)?.split_inclusive(|byte| *byte == 0).next()?),
+            }
+            kept.extend(&record[2..]);
         }
-    }
-    if kept.len() == at {
-        return Some(response.to_vec());
-    }
-    // Only the OPT record, which is the last record, has the root as its owner.
-    while response.get(at).is_some_and(|len| *len != 0) {
-        at = record_end(response, at)?;
-    }
-    kept.extend(&response[at..]);
-    for (place, count) in [
-        (ANSWER_COUNT_AT, count),
-        (ADDITIONAL_COUNT_AT, u16::from(at < response.len())),
-    ] {
-        kept[place..place + 2].copy_from_slice(&count.to_be_bytes());
+        kept[count_at..count_at + 2].copy_from_slice(&count.to_be_bytes());
     }
     Some(kept)
 }
 
-/// The address and the port in an answer, whose owner is a pointer to the question.
+/// The address and the port in a record whose owner is a pointer.
 fn endpoint(record: &[u8]) -> Option<(IpAddr, u16)> {
     let (kind, data) = (RecordType::from(read_u16(record, 2)?), record.get(2 + FIELDS_LEN..)?);
     let label = |len: usize| str::from_utf8(data.get(7..7 + len)?).ok();
@@ -100,4 +111,64 @@ fn record_end(bytes: &[u8], mut at: usize) -> Option<usize> {
 
 fn read_u16(bytes: &[u8], at: usize) -> Option<u16> {
     Some(u16::from_be_bytes(*bytes.get(at..)?.first_chunk()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use hickory_proto::{
+        op::{Edns, Message, MessageType, OpCode, Query},
+        rr::{Name, RData},
+    };
+    use rand::{SeedableRng as _, rngs::SmallRng};
+
+    use super::*;
+    use crate::{
+        message::{Answer, Request, Transport},
+        name::Domain,
+        reader::Endpoint,
+        records::Records,
+    };
+
+    #[test]
+    fn remaining_answers_keep_their_additional_addresses() {
+        let hosts = ["10.0.0.1", "10.0.0.2", "fd00::3"].map(|it| it.parse::<IpAddr>().unwrap());
+        let endpoints = hosts.map(|host| [80, 81].map(|port| Endpoint::new(&host.into(), port, 1)));
+        let (mut records, mut random) = (Records::new(5), SmallRng::seed_from_u64(1));
+        records.add_services(
+            Domain::Quorate,
+            endpoints.as_flattened(),
+            |host| host.ip().into_iter().collect(),
+            &mut random,
+        );
+        let answer = Answer {
+            records: Some(records.into()),
+            ..Answer::default()
+        };
+        let mut query = Message::new(7, MessageType::Query, OpCode::Query);
+        query.add_query(Query::query(
+            Name::from_ascii("web.service.quorate.").unwrap(),
+            RecordType::SRV,
+        ));
+        query.set_edns(Edns::new());
+        let query = query.to_vec().unwrap();
+        let request = Request::parse(&query, Transport::Tcp).unwrap();
+        for draw in 0..6 {
+            let kept = request.retain_answers(&request.respond(&answer, draw), |host, port| {
+                host != hosts[0] && port != 80
+            });
+            let kept = Message::from_vec(&kept.unwrap()).unwrap();
+            let targets = kept.answers.iter().map(|record| {
+                let RData::SRV(data) = &record.data else {
+                    panic!("{record}")
+                };
+                assert_eq!(data.port, 81);
+                &data.target
+            });
+            let owners: BTreeSet<_> = kept.additionals.iter().map(|record| &record.name).collect();
+            assert_eq!(owners, targets.collect());
+            assert_eq!((kept.answers.len(), owners.len(), kept.edns.is_some()), (2, 2, true));
+        }
+    }
 }

@@ -5,7 +5,7 @@
 use std::{net::IpAddr, sync::Arc};
 
 use quorate_consul_mapping::attributes::Attributes;
-use quorate_model::{Address, AddressKind, ResolvedInstance, Revision, ServiceKey};
+use quorate_model::{Address, AddressKind, ResolvedInstance, Revision, ServiceKey, prepared_query::StoredQuery};
 use quorate_registry::{DnsNameRange, DnsNames, ReadableCatalog};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
@@ -51,7 +51,7 @@ pub(crate) fn is_request(range: DnsNameRange) -> bool {
 
 /// Visits all instances, and so needs a worker.
 pub(crate) fn respond(catalog: &ReadableCatalog, range: DnsNameRange, salt: u32) -> DnsNames {
-    let mut digests = Vec::new();
+    let mut digests: Vec<u64> = catalog.all_queries().after(None).map(query_digest).collect();
     for key in catalog.all_services() {
         let service = ServiceDigests::of(key);
         for instance in catalog.instances(key).iter().filter(|it| is_live(it)) {
@@ -79,6 +79,11 @@ pub(crate) fn respond(catalog: &ReadableCatalog, range: DnsNameRange, salt: u32)
 /// Names with an origin select idle copies too.
 pub(crate) fn is_live(instance: &ResolvedInstance) -> bool {
     instance.is_available() || instance.is_idle()
+}
+
+/// Shows that a prepared query still stands for the same service.
+pub(crate) fn query_digest(query: &StoredQuery) -> u64 {
+    xxh3_64(&query.modify_revision.get().to_le_bytes())
 }
 
 /// Whether all filters may contain all digests.

@@ -89,6 +89,8 @@ pub(crate) struct Reader<'a> {
     aliases: BTreeMap<String, Vec<Address>>,
     /// Whether the answer depends on the instances of a service, and not only on its existence.
     pub(crate) needs_instances: bool,
+    /// Whether an endpoint is omitted if its host has only other ports left.
+    pub(crate) needs_ports: bool,
     /// The TTL in seconds that the requested prepared query sets.
     pub(crate) ttl: Option<u32>,
     /// The requested prepared query, if it is resolved already. It is used unless its definition has changed.
@@ -191,6 +193,7 @@ impl<'a> Reader<'a> {
             budget: Some(budget),
             aliases: BTreeMap::new(),
             needs_instances: true,
+            needs_ports: false,
             ttl: None,
             resolved: None,
             sources,
@@ -320,7 +323,8 @@ impl<'a> Reader<'a> {
 
     /// Whether the majority has removed a selected endpoint, as its instance has registered it.
     fn omits(&mut self, instance: &ResolvedInstance, endpoint: &Endpoint) -> bool {
-        let digests = || ServiceDigests::of(&instance.key().service_key()).endpoint(&endpoint.host, endpoint.port);
+        let port = if self.needs_ports { endpoint.port } else { 0 };
+        let digests = || ServiceDigests::of(&instance.key().service_key()).endpoint(&endpoint.host, port);
         let is_removed = !self.filters.is_empty() && is_live(instance) && !may_contain(&self.filters, &digests());
         self.omitted.extend(is_removed.then(|| endpoint.clone()));
         is_removed

@@ -382,7 +382,8 @@ impl Resolver {
             SHORT_BUDGET,
         );
         reader.resolved.clone_from(&question.resolved);
-        reader.needs_instances = question.kind == RecordType::SRV || asks_for_hosts(question.kind);
+        reader.needs_ports = question.kind == RecordType::SRV;
+        reader.needs_instances = reader.needs_ports || asks_for_hosts(question.kind);
         let endpoints = reader.read(question.domain, &question.subject);
         if reader.is_complete() {
             drop(turn);
@@ -412,6 +413,7 @@ impl Resolver {
                 LONG_BUDGET,
             );
             reader.resolved.clone_from(&question.resolved);
+            reader.needs_ports = question.kind == RecordType::SRV;
             let endpoints = reader.read(question.domain, &question.subject)?;
             // A worker does not wait for the lookups.
             let names = this.start_lookups(&question, &reader, &endpoints);
@@ -563,7 +565,7 @@ impl Resolver {
         // Resolvers that minimise queries ask for the type A before any other (RFC 9156). unbound follows an alias in
         // that response, and never asks for the SRV records.
         let may_be_probe = !request.wants_recursion && request.query.query_type() == RecordType::A;
-        let found = found.filter(|records| !(may_be_probe && records.are_aliases()));
+        let found = found.filter(|records| !(may_be_probe && records.are_aliases()) || records.omitted == Omitted::All);
         let (records, mut authority) = (found.unwrap_or_default(), Vec::new());
         if records.is_empty() {
             let owner = name::encode(domain.label()).unwrap_or_default();

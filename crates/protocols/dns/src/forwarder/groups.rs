@@ -33,7 +33,7 @@ enum Class {
     Team(u64),
     /// This member lacks a service of this team, or its records.
     New(u64),
-    /// A service exists with the requested labels, but has no known records. By team and kind of record.
+    /// A service exists with the requested labels, but has no known live records. By team and kind of record.
     Empty(u64),
     /// A host or an origin exists. By kind of record, and by whether this member has records.
     Host(u64),
@@ -106,7 +106,7 @@ impl Groups {
                     .filter(|it| it.service.as_str().eq_ignore_ascii_case(key.service.as_str()))
                     .unwrap_or(key);
                 let team = call.registry().catalog().map_or(0, |catalog| team_of(&catalog, key));
-                let class = if has_records {
+                let class = if records.is_some_and(|it| !it.is_empty()) {
                     Class::Team(team)
                 } else if forwarded.is_some() || service.is_none() {
                     Class::New(team)

@@ -13,7 +13,7 @@ use super::{QUERY, Resolver, TIMEOUT, code};
 use crate::{
     forwarder::{CHECK_INTERVAL, SHORT_LEN_MAX, Wait, Wanted},
     hosts,
-    instance_filter::{ServiceDigests, may_contain},
+    instance_filter::{ServiceDigests, may_contain, query_digest},
     message::{Answer, Request, Transport, has_answers},
     name::{Subject, parse_labels},
     records::Omitted,
@@ -64,9 +64,12 @@ impl Resolver {
         {
             let is_old = exchange.is_old() && has_answers(&adopted);
             let live = is_old.then(|| self.without_removed(call, request, &own, newer.revision, &adopted));
-            return live.flatten().map_or(Ok(adopted), |live| {
-                has_answers(&live).then_some(live).ok_or_else(only_removed)
-            });
+            match live.flatten() {
+                None => return Ok(adopted),
+                Some(live) if has_answers(&live) => return Ok(live),
+                Some(_) if own.records.as_ref().is_none_or(|it| it.is_empty()) => return Err(only_removed()),
+                Some(_) => {}
+            }
         }
         if omitted == Some(Omitted::All) && !exchange.is_some_and(|it| it.has_answer(fingerprint)) {
             return Err(only_removed());
@@ -83,17 +86,21 @@ impl Resolver {
         revision: Revision,
         response: &[u8],
     ) -> Option<Vec<u8>> {
-        let filters = self
-            .forwarder
-            .removals
-            .filters_after(revision, &call.registry().catalog().ok()?);
-        let key = (own.records.as_ref().and_then(|it| it.service.clone())).or_else(|| {
-            let (_, Subject::Service { selections, .. }) = parse_labels(request.query.name(), &self.datacenter)? else {
-                return None;
-            };
-            let [only] = &selections[..] else { return None };
-            Some(only.key())
-        })?;
+        let catalog = call.registry().catalog().ok()?;
+        let filters = self.forwarder.removals.filters_after(revision, &catalog);
+        let (_, subject) = parse_labels(request.query.name(), &self.datacenter)?;
+        if let Subject::Query { name, .. } = &subject
+            && !may_contain(&filters, &[query_digest(catalog.all_queries().find(name)?)])
+        {
+            return None;
+        }
+        let key = if let Subject::Service { selections, .. } = &subject
+            && let [only] = &selections[..]
+        {
+            only.key()
+        } else {
+            own.records.as_ref()?.service.clone()?
+        };
         let service = ServiceDigests::of(&key);
         if key.service.as_str().eq_ignore_ascii_case(MEMBERS_SERVICE) || may_contain(&filters, &[service.indirect()]) {
             return None;
