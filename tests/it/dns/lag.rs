@@ -502,13 +502,23 @@ async fn last_filter_applies_to_own_and_forwarded_answers() {
     let mut services = query("s1.service.consul.", RecordType::SRV);
     services.set_edns(Edns::new());
     assert_eq!(dns.send(&services).await.answers.len(), 2);
-    dns.wait_for("s1.service.consul.", &FORWARDED).await;
-    for (service, id) in [("s1", "new"), ("s2", "b"), ("s3", "b"), ("web", "b")] {
+    for name in ["s1.service.consul.", "s4.service.consul."] {
+        dns.wait_for(name, &FORWARDED).await;
+    }
+    register(&cluster, "s4", "a", "10.0.0.1", 80, &[]).await;
+    for (service, id) in [
+        ("s1", "new"),
+        ("s2", "b"),
+        ("s3", "b"),
+        ("s4", "b"),
+        ("s4", "new"),
+        ("web", "b"),
+    ] {
         remove(service, id).await;
     }
     // The learner requests a filter every 1.5 s.
     sleep(Duration::from_secs(4)).await;
-    register(&cluster, "s3", "returned", "10.0.0.2", 80, &[]).await;
+    register(&cluster, "s3", "returned", "10.0.0.2", 81, &[]).await;
     sleep(Duration::from_secs(4)).await;
     cluster.member(1).kill();
     for name in [
@@ -519,6 +529,8 @@ async fn last_filter_applies_to_own_and_forwarded_answers() {
     ] {
         assert_eq!(dns.ask(name, RecordType::A).await.1, ["10.0.0.2"], "{name}");
     }
+    let (_, own) = dns.ask("s4.service.consul.", RecordType::A).await;
+    assert_eq!(own, ["10.0.0.1"], "the forwarded answer has only removed instances");
     let response = dns.send(&services).await;
     assert_eq!(answers(&response), ["1 25600 80 0a000002.addr.consul."]);
     assert!(response.edns.is_some());
