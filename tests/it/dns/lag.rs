@@ -502,7 +502,13 @@ async fn last_filter_applies_to_own_and_forwarded_answers() {
     let mut services = query("s1.service.consul.", RecordType::SRV);
     services.set_edns(Edns::new());
     assert_eq!(dns.send(&services).await.answers.len(), 2);
-    for name in ["s1.service.consul.", "s4.service.consul."] {
+    create_query(&cluster, &json!({"Name": "geo-s2", "Service": {"Service": "s5"}})).await;
+    for name in [
+        "s1.service.consul.",
+        "s4.service.consul.",
+        "geo-s1.query.consul.",
+        "geo-s2.query.consul.",
+    ] {
         dns.wait_for(name, &FORWARDED).await;
     }
     register(&cluster, "s4", "a", "10.0.0.1", 80, &[]).await;
@@ -524,11 +530,14 @@ async fn last_filter_applies_to_own_and_forwarded_answers() {
     for name in [
         "s0.service.quorate.",
         "geo-s0.query.consul.",
+        "geo-s1.query.consul.",
         "s1.service.consul.",
         "s3.service.consul.",
     ] {
         assert_eq!(dns.ask(name, RecordType::A).await.1, ["10.0.0.2"], "{name}");
     }
+    let (_, shadowing) = dns.ask("geo-s2.query.consul.", RecordType::A).await;
+    assert_eq!(shadowing, FORWARDED, "the own template no longer applies");
     let (_, own) = dns.ask("s4.service.consul.", RecordType::A).await;
     assert_eq!(own, ["10.0.0.1"], "the forwarded answer has only removed instances");
     let response = dns.send(&services).await;

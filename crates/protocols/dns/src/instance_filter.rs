@@ -51,7 +51,7 @@ pub(crate) fn is_request(range: DnsNameRange) -> bool {
 
 /// Visits all instances, and so needs a worker.
 pub(crate) fn respond(catalog: &ReadableCatalog, range: DnsNameRange, salt: u32) -> DnsNames {
-    let mut digests: Vec<u64> = catalog.all_queries().after(None).map(query_digest).collect();
+    let mut digests: Vec<u64> = catalog.all_queries().after(None).flat_map(query_digests).collect();
     for key in catalog.all_services() {
         let service = ServiceDigests::of(key);
         for instance in catalog.instances(key).iter().filter(|it| is_live(it)) {
@@ -81,9 +81,25 @@ pub(crate) fn is_live(instance: &ResolvedInstance) -> bool {
     instance.is_available() || instance.is_idle()
 }
 
-/// Shows that a prepared query still stands for the same service.
-pub(crate) fn query_digest(query: &StoredQuery) -> u64 {
-    xxh3_64(&query.modify_revision.get().to_le_bytes())
+/// Whether `name` still stands for this prepared query: the query is unchanged, and no query matches more of the name.
+pub(crate) fn finds_same_query(filters: &[Arc<InstanceFilter>], name: &str, own: &StoredQuery) -> bool {
+    let prefixes = (own.definition.name.as_str().len() + 1..=name.len()).filter_map(|len| name.get(..len));
+    let mut others = prefixes
+        .map(|it| query_name_digest(it, true))
+        .chain(own.definition.name.is_prefix().then(|| query_name_digest(name, false)));
+    may_contain(filters, &query_digests(own)) && !others.any(|digest| may_contain(filters, &[digest]))
+}
+
+fn query_digests(query: &StoredQuery) -> [u64; 2] {
+    let name = &query.definition.name;
+    [
+        xxh3_64(&query.modify_revision.get().to_le_bytes()),
+        query_name_digest(name.as_str(), name.is_prefix()),
+    ]
+}
+
+fn query_name_digest(name: &str, is_prefix: bool) -> u64 {
+    xxh3_64_with_seed(name.to_lowercase().as_bytes(), 1 + u64::from(is_prefix))
 }
 
 /// Whether all filters may contain all digests.

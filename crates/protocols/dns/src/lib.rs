@@ -27,6 +27,7 @@ mod templates;
 use std::sync::Arc;
 
 use quorate_gateway::Gateway;
+use quorate_model::Clock;
 use quorate_registry::{TaskPolicy, Tasks};
 use rand::rngs::StdRng;
 
@@ -73,9 +74,13 @@ pub struct Dns(Arc<Resolver>);
 
 impl Dns {
     /// Creates the front end.
-    pub fn new(parts: Parts, hosts: Hosts) -> Self {
+    pub fn new(parts: Parts, hosts: Hosts, clock: Arc<dyn Clock>) -> Self {
         let (tasks, resolver) = (parts.tasks.clone(), Resolver::new(parts, hosts));
-        tasks.spawn("dns-pauses", TaskPolicy::Expendable, resolver.pauses.clone().observe());
+        tasks.spawn(
+            "dns-pauses",
+            TaskPolicy::Expendable,
+            resolver.pauses.clone().observe(clock),
+        );
         Self(Arc::new(resolver))
     }
 }

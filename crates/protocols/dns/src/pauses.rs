@@ -5,12 +5,13 @@ use std::{
     time::Duration,
 };
 
-use tokio::time::{Instant, sleep};
+use quorate_model::Clock;
+use tokio::time::sleep;
 
 const TICK: Duration = Duration::from_secs(1);
 
 /// The time without a tick that counts as a pause. After a shorter pause, a member that was current is still ready.
-const PAUSE_MIN: Duration = Duration::from_secs(3);
+pub(crate) const PAUSE_MIN: Duration = Duration::from_secs(3);
 
 /// The time for the first contact with a voter.
 const RECOVERY_MAX: Duration = Duration::from_millis(1_500);
@@ -21,26 +22,27 @@ pub(crate) struct Pauses(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
-    running_at: Option<Instant>,
-    resumed_at: Option<Instant>,
+    running_at: Option<Duration>,
+    resumed_at: Option<Duration>,
 }
 
 impl Pauses {
     /// Never returns.
-    pub(crate) async fn observe(self) {
+    pub(crate) async fn observe(self, clock: Arc<dyn Clock>) {
         loop {
-            self.recovering_for();
+            self.is_recovering(&*clock);
             sleep(TICK).await;
         }
     }
 
-    /// The time since a recent start or pause. A query may notice a pause before [`Self::observe`] does.
-    pub(crate) fn recovering_for(&self) -> Option<Duration> {
-        let (mut state, now) = (self.state(), Instant::now());
-        if state.running_at.replace(now).is_none_or(|at| now - at > PAUSE_MIN) {
+    /// Whether a start or a pause was recent. A query may notice a pause before [`Self::observe`] does. Unlike the timers of
+    /// the runtime, the clock runs while the machine is suspended.
+    pub(crate) fn is_recovering(&self, clock: &dyn Clock) -> bool {
+        let (mut state, now) = (self.state(), clock.now());
+        if (state.running_at.replace(now)).is_none_or(|at| now.saturating_sub(at) > PAUSE_MIN) {
             state.resumed_at = Some(now);
         }
-        state.resumed_at.map(|at| now - at).filter(|time| *time < RECOVERY_MAX)
+        state.resumed_at.is_some_and(|at| now.saturating_sub(at) < RECOVERY_MAX)
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -50,21 +52,26 @@ impl Pauses {
 
 #[cfg(test)]
 mod tests {
-    use tokio::time::advance;
-
     use super::*;
 
-    #[tokio::test(start_paused = true)]
-    async fn only_the_start_and_missing_ticks_begin_a_recovery() {
-        let pauses = Pauses::default();
-        assert!(pauses.recovering_for().is_some());
-        tokio::select! {
-            () = pauses.clone().observe() => unreachable!("the observation has no end"),
-            () = sleep(2 * PAUSE_MIN) => assert!(pauses.recovering_for().is_none()),
+    #[derive(Debug)]
+    struct StoppedClock(Duration);
+
+    impl Clock for StoppedClock {
+        fn now(&self) -> Duration {
+            self.0
         }
-        advance(2 * PAUSE_MIN).await;
-        assert!(pauses.recovering_for().is_some());
-        advance(RECOVERY_MAX).await;
-        assert!(pauses.recovering_for().is_none());
+
+        fn wall_ms(&self) -> u64 {
+            0
+        }
+    }
+
+    #[test]
+    fn only_the_start_and_missing_ticks_begin_a_recovery() {
+        let pauses = Pauses::default();
+        let mut ticks = vec![0, 1, 2, 3, 5, 60, 61, 62];
+        ticks.retain(|tick| pauses.is_recovering(&StoppedClock(*tick * TICK)));
+        assert_eq!(ticks, [0, 1, 60, 61]);
     }
 }

@@ -184,7 +184,7 @@ impl Resolver {
         };
         let handler = async {
             let _reserved = self.overload.begin_first_turn(call.caller(), arrived_at, permits);
-            if self.forwarder.is_needed(call.registry()) || self.pauses.recovering_for().is_some() {
+            if self.forwarder.is_needed(call.registry()) || self.pauses.is_recovering(&**call.registry().clock()) {
                 return Box::pin(self.newest_response(&call, request, source, place.wait())).await;
             }
             Ok(request.respond(&self.answer(&call, request).await?, self.draw()))

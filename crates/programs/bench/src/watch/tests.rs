@@ -279,9 +279,10 @@ async fn failed_changes_need_no_delivery_and_ten_in_a_row_abort_the_run() {
     let (_, figures) = Fake::new([counted(1)]).run(quick()).await;
     let figures = figures.unwrap();
     assert_eq!((figures.failed_changes, figures.lost), (1, 0), "{figures:?}");
+    // The failures end this run, not its time.
     let plan = WatchPlan {
         interval: Duration::from_millis(1),
-        ..quick()
+        ..plan()
     };
     let (shared, failed) = Fake::new(6..=1_000).run(plan).await;
     assert!(

@@ -5,7 +5,7 @@ use std::{net::SocketAddr, sync::Arc};
 use hickory_proto::op::ResponseCode;
 use quorate_consul_mapping::discovery::MEMBERS_SERVICE;
 use quorate_gateway::{Call, ClientConnection, Credentials, Error, Reason};
-use quorate_model::Revision;
+use quorate_model::{Consistency, Revision};
 use quorate_registry::{DnsQuery, DnsResponse};
 use tokio::time::{Instant, sleep};
 
@@ -13,9 +13,10 @@ use super::{QUERY, Resolver, TIMEOUT, code};
 use crate::{
     forwarder::{CHECK_INTERVAL, SHORT_LEN_MAX, Wait, Wanted},
     hosts,
-    instance_filter::{ServiceDigests, may_contain, query_digest},
+    instance_filter::{ServiceDigests, finds_same_query, may_contain},
     message::{Answer, Request, Transport, has_answers},
     name::{Subject, parse_labels},
+    pauses::PAUSE_MIN,
     records::Omitted,
 };
 
@@ -28,13 +29,8 @@ impl Resolver {
         source: SocketAddr,
         mut wait: Wait,
     ) -> Result<Vec<u8>, Error> {
-        // For clients, this only prolongs the pause. At first, the readiness is outdated.
-        let has_contact = || call.registry().is_ready() || self.forwarder.peer(call.registry()).is_some();
-        while self
-            .pauses
-            .recovering_for()
-            .is_some_and(|time| time < CHECK_INTERVAL || !has_contact())
-        {
+        // For clients, this only prolongs the pause.
+        while self.pauses.is_recovering(&**call.registry().clock()) && !self.has_contact(call).await {
             sleep(CHECK_INTERVAL).await;
             wait.deadline += CHECK_INTERVAL;
             call.next_step();
@@ -77,6 +73,21 @@ impl Resolver {
         Ok(request.respond(&own, self.draw()))
     }
 
+    /// Whether this member is current, or can ask a voter. Right after a pause, the readiness is outdated.
+    async fn has_contact(&self, call: &Call) -> bool {
+        let registry = call.registry();
+        if !registry.is_ready() {
+            return self.forwarder.peer(registry).is_some();
+        }
+        // A caller without a valid token gets no instances.
+        if registry.catalog().is_err() {
+            return true;
+        }
+        let read = registry.read_catalog(Consistency::Stale, call.time_left()).await;
+        let staleness = read.ok().and_then(|read| read.header.staleness);
+        staleness.is_some_and(|time| time < PAUSE_MIN)
+    }
+
     /// A forwarded response without the instances that were removed after its revision; none if no filter can tell.
     fn without_removed(
         &self,
@@ -90,7 +101,7 @@ impl Resolver {
         let filters = self.forwarder.removals.filters_after(revision, &catalog);
         let (_, subject) = parse_labels(request.query.name(), &self.datacenter)?;
         if let Subject::Query { name, .. } = &subject
-            && !may_contain(&filters, &[query_digest(catalog.all_queries().find(name)?)])
+            && !finds_same_query(&filters, name, catalog.all_queries().find(name)?)
         {
             return None;
         }
