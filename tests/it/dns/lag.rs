@@ -154,6 +154,36 @@ async fn learner_that_is_behind_sends_eureka_clients_away_only_while_it_knows_a_
     wait_for(200).await;
 }
 
+/// Waits until the learner has a filter of the current state. The next filter may have begun earlier, and the third
+/// request shows that the second filter has arrived.
+async fn wait_for_a_new_filter(cluster: &Cluster) {
+    let sent = async || {
+        let series = r#"{protocol="dns",method="Dns.Synchronize",result="ok"} "#;
+        let metrics = HttpApi::of(cluster.member(1)).get("/metrics").await;
+        let text = String::from_utf8_lossy(&metrics.body);
+        let count = text.lines().find_map(|line| line.split_once(series));
+        count.map_or(0, |(_, count)| count.parse::<u64>().unwrap())
+    };
+    let before = sent().await;
+    eventually(READY_WITHIN, "the leader sends three filters", async || {
+        let count = sent().await - before;
+        ensure(count >= 3, format!("{count} filters"))
+    })
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "long: dns"]
+async fn first_query_omits_a_drained_instance_without_a_response_of_the_leader() {
+    let mut cluster = start_leader().await;
+    let dns = DnsClient::of(&cluster, 2);
+    let settings = [("QUORATE_LISTEN_DNS", dns.0.to_string())];
+    let _proxy = drain_beside_a_slow_learner(&mut cluster, None, None, &settings).await;
+    wait_for_a_new_filter(&cluster).await;
+    cluster.member(1).kill();
+    assert_eq!(dns.ask("web.service.quorate.", RecordType::A).await.1, ["10.0.0.2"]);
+}
+
 async fn create_query(cluster: &Cluster, query: &serde_json::Value) {
     let api = HttpApi::at(consul::address(cluster, 1));
     api.send("POST", "/v1/query", query.to_string()).await.ok();
@@ -209,8 +239,7 @@ async fn start_distant_learner_with(unchanged: usize) -> (Cluster, DnsClient, [P
         register(&cluster, &service, "new", FORWARDED[1], 80, &[]).await;
     }
     dns.wait_for("web.service.quorate.", &["10.0.0.2"]).await;
-    // Until then, queries without room may wait for the first filter.
-    sleep(Duration::from_millis(800)).await;
+    wait_for_a_new_filter(&cluster).await;
     (cluster, dns, [link, log])
 }
 
@@ -522,10 +551,9 @@ async fn last_filter_applies_to_own_and_forwarded_answers() {
     ] {
         remove(service, id).await;
     }
-    // The learner requests a filter every 1.5 s.
-    sleep(Duration::from_secs(4)).await;
+    wait_for_a_new_filter(&cluster).await;
     register(&cluster, "s3", "returned", "10.0.0.2", 81, &[]).await;
-    sleep(Duration::from_secs(4)).await;
+    wait_for_a_new_filter(&cluster).await;
     cluster.member(1).kill();
     for name in [
         "s0.service.quorate.",

@@ -27,6 +27,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::{
     Parts, TimesToLive, instance_filter,
     message::{Answer, Request, Transport, has_answers},
+    pauses::Pauses,
     read_queues::ReadQueues,
     remote_waits,
     server::CONCURRENT_QUERIES,
@@ -129,10 +130,11 @@ pub(crate) struct Forwarder {
     /// The highest revision of all responses; 0 before the first response.
     highest_revision: AtomicU64,
     peer: PeerChoice,
+    pauses: Pauses,
 }
 
 impl Forwarder {
-    pub(crate) fn new(parts: &Parts) -> Self {
+    pub(crate) fn new(parts: &Parts, pauses: Pauses) -> Self {
         Self {
             tasks: parts.tasks.clone(),
             ttl: parts.ttl,
@@ -152,6 +154,7 @@ impl Forwarder {
             list_slot: Arc::default(),
             highest_revision: AtomicU64::new(0),
             peer: PeerChoice::default(),
+            pauses,
         }
     }
 
@@ -183,6 +186,9 @@ impl Forwarder {
         let question = (request.canonical(), request.transport() == Transport::Tcp);
         let (sender, own) = (registry.identity_for_peers(), own_answer.fingerprint());
         let known = || self.known(&question, sender);
+        if let Some((exchange, pause_end)) = known().zip(self.pauses.last_end()) {
+            exchange.expire_before(pause_end);
+        }
         if self.peer(registry).is_none() {
             return known();
         }
@@ -272,9 +278,9 @@ impl Forwarder {
         self.tasks.spawn("dns-forward", TaskPolicy::Expendable, task);
     }
 
-    /// Requests filters while this member is behind and has queries.
-    fn keep_filtering(self: &Arc<Self>, registry: &CallerRegistry) {
-        let Some(id) = self.removals.note_query(registry) else {
+    /// Requests filters while this member is behind.
+    pub(crate) fn keep_filtering(self: &Arc<Self>, registry: &CallerRegistry) {
+        let Some(id) = self.removals.note_contact(registry, self.pauses.last_end()) else {
             return;
         };
         let this = Arc::clone(self);
@@ -387,7 +393,10 @@ impl Forwarder {
         };
         let names = timeout(TIMEOUT, registry.list_dns_names(peer, range)).await;
         let names = names.unwrap_or_else(|elapsed| Err(elapsed.to_string()));
-        let names = names.inspect_err(|problem| tracing::debug!(%peer, problem, "a request for DNS names has failed"));
+        if let Err(problem) = &names {
+            tracing::debug!(%peer, problem, "a request for DNS names has failed");
+            self.peer.note_failure(peer);
+        }
         (names.ok(), sent_at.elapsed())
     }
 

@@ -85,21 +85,23 @@ pub(crate) fn is_live(instance: &ResolvedInstance) -> bool {
 pub(crate) fn finds_same_query(filters: &[Arc<InstanceFilter>], name: &str, own: &StoredQuery) -> bool {
     let prefixes = (own.definition.name.as_str().len() + 1..=name.len()).filter_map(|len| name.get(..len));
     let mut others = prefixes
-        .map(|it| query_name_digest(it, true))
-        .chain(own.definition.name.is_prefix().then(|| query_name_digest(name, false)));
-    may_contain(filters, &query_digests(own)) && !others.any(|digest| may_contain(filters, &[digest]))
+        .map(|it| query_name_digests(it, true))
+        .chain(own.definition.name.is_prefix().then(|| query_name_digests(name, false)));
+    may_contain(filters, &query_digests(own)) && !others.any(|digests| may_contain(filters, &digests))
 }
 
-fn query_digests(query: &StoredQuery) -> [u64; 2] {
-    let name = &query.definition.name;
-    [
+fn query_digests(query: &StoredQuery) -> Vec<u64> {
+    let (name, version) = (
+        &query.definition.name,
         xxh3_64(&query.modify_revision.get().to_le_bytes()),
-        query_name_digest(name.as_str(), name.is_prefix()),
-    ]
+    );
+    [&query_name_digests(name.as_str(), name.is_prefix())[..], &[version]].concat()
 }
 
-fn query_name_digest(name: &str, is_prefix: bool) -> u64 {
-    xxh3_64_with_seed(name.to_lowercase().as_bytes(), 1 + u64::from(is_prefix))
+/// A name has several entries, because the false positives of all prefixes of a DNS name add up.
+fn query_name_digests(name: &str, is_prefix: bool) -> [u64; 4] {
+    let name = name.to_lowercase();
+    [1, 3, 5, 7].map(|seed| xxh3_64_with_seed(name.as_bytes(), seed + u64::from(is_prefix)))
 }
 
 /// Whether all filters may contain all digests.
@@ -191,6 +193,14 @@ impl InstanceFilter {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn dense_filters_show_no_query_that_does_not_exist() {
+        let live: Vec<u64> = (0..100_000).collect();
+        let filters: Vec<_> = (0..4).map(|salt| Arc::new(InstanceFilter::new(&live, salt))).collect();
+        let is_shown = |number: &u32| may_contain(&filters, &query_name_digests(&format!("geo-{number}"), true));
+        assert_eq!((0..10_000).filter(is_shown).count(), 0);
+    }
 
     #[test]
     fn filters_contain_all_live_instances_and_few_removed_instances() {

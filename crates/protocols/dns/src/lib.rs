@@ -27,8 +27,7 @@ mod templates;
 use std::sync::Arc;
 
 use quorate_gateway::Gateway;
-use quorate_model::Clock;
-use quorate_registry::{TaskPolicy, Tasks};
+use quorate_registry::{Registry, TaskPolicy, Tasks};
 use rand::rngs::StdRng;
 
 use resolver::Resolver;
@@ -74,13 +73,12 @@ pub struct Dns(Arc<Resolver>);
 
 impl Dns {
     /// Creates the front end.
-    pub fn new(parts: Parts, hosts: Hosts, clock: Arc<dyn Clock>) -> Self {
-        let (tasks, resolver) = (parts.tasks.clone(), Resolver::new(parts, hosts));
-        tasks.spawn(
-            "dns-pauses",
-            TaskPolicy::Expendable,
-            resolver.pauses.clone().observe(clock),
-        );
-        Self(Arc::new(resolver))
+    pub fn new(parts: Parts, hosts: Hosts, registry: &Registry) -> Self {
+        let (tasks, resolver) = (parts.tasks.clone(), Arc::new(Resolver::new(parts, hosts)));
+        let pauses = resolver.pauses.clone().observe(Arc::clone(registry.clock()));
+        tasks.spawn("dns-pauses", TaskPolicy::Expendable, pauses);
+        let lag = Arc::clone(&resolver).observe_lag(registry.clone());
+        tasks.spawn("dns-lag", TaskPolicy::Expendable, lag);
+        Self(resolver)
     }
 }

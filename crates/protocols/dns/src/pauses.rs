@@ -6,7 +6,7 @@ use std::{
 };
 
 use quorate_model::Clock;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 const TICK: Duration = Duration::from_secs(1);
 
@@ -24,6 +24,7 @@ pub(crate) struct Pauses(Arc<Mutex<State>>);
 struct State {
     running_at: Option<Duration>,
     resumed_at: Option<Duration>,
+    last_end: Option<Instant>,
 }
 
 impl Pauses {
@@ -40,9 +41,14 @@ impl Pauses {
     pub(crate) fn is_recovering(&self, clock: &dyn Clock) -> bool {
         let (mut state, now) = (self.state(), clock.now());
         if (state.running_at.replace(now)).is_none_or(|at| now.saturating_sub(at) > PAUSE_MIN) {
-            state.resumed_at = Some(now);
+            (state.resumed_at, state.last_end) = (Some(now), Some(Instant::now()));
         }
         state.resumed_at.is_some_and(|at| now.saturating_sub(at) < RECOVERY_MAX)
+    }
+
+    /// The end of the last pause on the clock of the runtime, on which earlier times may still look recent.
+    pub(crate) fn last_end(&self) -> Option<Instant> {
+        self.state().last_end
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

@@ -14,7 +14,7 @@ use rand::{SeedableRng as _, rngs::StdRng};
 use tokio::sync::oneshot;
 
 use super::{
-    Hosts, Parts, QUERY, Resolver, TimesToLive, forwarder::TIMEOUT, instance_filter, name_list,
+    Hosts, Parts, Resolver, TimesToLive, forwarder::TIMEOUT, instance_filter, name_list, resolver::SYNCHRONIZE,
     server::CONCURRENT_QUERIES,
 };
 
@@ -69,7 +69,7 @@ async fn list_names(gateway: &Gateway, range: DnsNameRange, sender: Option<Sende
     let caller = Ipv4Addr::new(0, 0, is_filter.into(), (is_filter || range.first_hash.is_some()).into());
     let connection = ClientConnection::from(SocketAddr::from((caller, 0)));
     let admitted = gateway
-        .admit(QUERY, Credentials::forwarded(&connection, sender), Some(TIMEOUT))
+        .admit(SYNCHRONIZE, Credentials::forwarded(&connection, sender), Some(TIMEOUT))
         .await;
     let call = admitted.ok().filter(|call| call.registry().is_ready())?;
     let listing = async {

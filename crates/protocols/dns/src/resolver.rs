@@ -57,6 +57,12 @@ pub const REVERSE_QUERY: Operation = Operation {
     ..QUERY
 };
 
+/// The work for lists of names and filters of instances, at a member that is behind and at the voter that responds.
+pub(crate) const SYNCHRONIZE: Operation = Operation {
+    name: "Dns.Synchronize",
+    ..QUERY
+};
+
 /// The time for a query. Most clients ask the next server after one to five seconds.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -125,13 +131,14 @@ type Found = Option<Arc<Records>>;
 
 impl Resolver {
     pub(crate) fn new(mut parts: Parts, hosts: Hosts) -> Self {
+        let pauses = Pauses::default();
         Self {
             overload: Overload::new(&parts.gateway),
-            pauses: Pauses::default(),
             reads: ReadQueues::new(),
             labels: ResponseCache::new(LABELS_LEN_MAX),
             templates: Templates::new(),
-            forwarder: Arc::new(Forwarder::new(&parts)),
+            forwarder: Arc::new(Forwarder::new(&parts, pauses.clone())),
+            pauses,
             gateway: parts.gateway,
             ttl: parts.ttl,
             datacenter: parts.datacenter,

@@ -210,7 +210,7 @@ impl<'a> Protocols<'a> {
             datacenter: self.config.datacenter().to_owned(),
             random: StdRng::from_rng(random),
         };
-        let dns = Dns::new(parts, self.hosts.clone(), Arc::clone(self.registry.clock()));
+        let dns = Dns::new(parts, self.hosts.clone(), self.registry);
         let open_max = sockets.open_max();
         let (udp, connections) = sockets.split(tasks.stopping(), Arc::clone(self.registry.limit_reports()));
         // The node serves other clients without them.

@@ -50,6 +50,15 @@ impl Exchange {
         confirmed.is_some_and(|(at, fingerprint)| fingerprint == own && at.elapsed() < CURRENT_FOR)
     }
 
+    /// Treats the queries before `time` as old.
+    pub(super) fn expire_before(&self, time: Instant) {
+        self.0.send_if_modified(|state| {
+            state.confirmed.take_if(|(at, _)| *at < time);
+            state.forwarded_at.take_if(|at| *at < time);
+            false
+        });
+    }
+
     /// Whether no query has succeeded lately.
     pub(crate) fn is_old(&self) -> bool {
         (self.0.borrow().confirmed).is_none_or(|(at, _)| at.elapsed() >= CURRENT_FOR)
@@ -136,6 +145,19 @@ mod tests {
             revision: Revision::new(revision),
             fingerprint,
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn response_from_before_a_pause_is_old_and_requested_again() {
+        let exchange = Exchange::default();
+        exchange.begin(0);
+        exchange.end(Some(response((5, 1, "a"))));
+        exchange.expire_before(Instant::now());
+        assert!(exchange.is_current(0) && !exchange.is_due(0));
+        advance(Duration::from_millis(1)).await;
+        exchange.expire_before(Instant::now());
+        assert!(exchange.is_old() && exchange.is_due(0));
+        assert_eq!(exchange.newest(), Some(response((5, 1, "a"))));
     }
 
     #[tokio::test(start_paused = true)]

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::{TIMEOUT, WAIT_MAX};
 use crate::instance_filter::InstanceFilter;
 
-/// The updates continue for this time after a query, so that the next burst of a polling client finds a filter.
+/// The updates continue for this time after the last contact with a voter, so that a short outage keeps the filters.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
 /// Together, these filters show 99 % of the removals even among 100,000 entries.
@@ -45,7 +45,7 @@ pub(super) struct TaskId(Instant);
 #[derive(Debug)]
 struct Task {
     id: TaskId,
-    last_query: (CallerRegistry, Instant),
+    last_contact: (CallerRegistry, Instant),
     /// The latest end of the next request; none until the first request has ended.
     due_at: Option<Instant>,
 }
@@ -63,17 +63,19 @@ impl Removals {
         newer.map(|(_, filter)| Arc::clone(filter)).collect()
     }
 
-    /// Returns an id if the caller has to start a task. After a pause, the overdue task is replaced.
-    pub(super) fn note_query(&self, registry: &CallerRegistry) -> Option<TaskId> {
+    /// Returns an id if the caller has to start a task. A task that is overdue, or from before a pause, is replaced.
+    pub(super) fn note_contact(&self, registry: &CallerRegistry, pause_end: Option<Instant>) -> Option<TaskId> {
         let (mut state, now) = (self.state(), Instant::now());
-        let (id, last_query) = (TaskId(now), (registry.clone(), now));
-        if let Some(task) = state.task.as_mut().filter(|it| it.due_at.is_none_or(|at| now < at)) {
-            task.last_query = last_query;
+        let (id, last_contact) = (TaskId(now), (registry.clone(), now));
+        if let Some(task) = state.task.as_mut().filter(|it| it.due_at.is_none_or(|at| now < at))
+            && pause_end.is_none_or(|end| end <= task.id.0)
+        {
+            task.last_contact = last_contact;
             return None;
         }
         state.task = Some(Task {
             id,
-            last_query,
+            last_contact,
             due_at: None,
         });
         Some(id)
@@ -86,8 +88,8 @@ impl Removals {
     /// The last caller, which has the current token; none if the task has to end.
     pub(super) fn next_caller(&self, id: TaskId) -> Option<CallerRegistry> {
         let task = &mut self.state().task;
-        let (registry, queried_at) = task.as_ref().filter(|it| it.id == id)?.last_query.clone();
-        if registry.is_ready() || queried_at.elapsed() > IDLE_MAX {
+        let (registry, contact_at) = task.as_ref().filter(|it| it.id == id)?.last_contact.clone();
+        if registry.is_ready() || contact_at.elapsed() > IDLE_MAX {
             *task = None;
             return None;
         }
@@ -121,6 +123,10 @@ impl Removals {
         else {
             return;
         };
+        // Another voter may be some seconds behind the last voter.
+        if state.readable == readable && state.filters.front().is_some_and(|newest| newest.0 > filter.0) {
+            return;
+        }
         // The filters of an earlier task may lack instances that have long returned.
         let kept = if is_first || state.readable != readable {
             0

@@ -1,15 +1,19 @@
 //! Both ends of a forwarded query: the member that is behind, and the voter that responds (ADR 58).
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{
+    net::{Ipv4Addr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 
 use hickory_proto::op::ResponseCode;
 use quorate_consul_mapping::discovery::MEMBERS_SERVICE;
 use quorate_gateway::{Call, ClientConnection, Credentials, Error, Reason};
 use quorate_model::{Consistency, Revision};
-use quorate_registry::{DnsQuery, DnsResponse};
+use quorate_registry::{DnsQuery, DnsResponse, Registry, RequestSource};
 use tokio::time::{Instant, sleep};
 
-use super::{QUERY, Resolver, TIMEOUT, code};
+use super::{QUERY, Resolver, SYNCHRONIZE, TIMEOUT, code};
 use crate::{
     forwarder::{CHECK_INTERVAL, SHORT_LEN_MAX, Wait, Wanted},
     hosts,
@@ -20,7 +24,33 @@ use crate::{
     records::Omitted,
 };
 
+/// The interval at which a member that is behind looks for a voter, and for a replaced DNS token.
+const LAG_INTERVAL: Duration = Duration::from_secs(1);
+
 impl Resolver {
+    /// Keeps the filters current without queries too: over a slow link, a filter takes longer than a client waits.
+    pub(crate) async fn observe_lag(self: Arc<Self>, registry: Registry) {
+        let connection = ClientConnection::from(SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)));
+        let credentials = Credentials::of_connection(&connection);
+        let anonymous = registry.on_behalf_of(registry.authenticate(None, RequestSource::default()));
+        let mut readiness = registry.readiness();
+        while readiness.wait_for(|is_ready| !is_ready).await.is_ok() {
+            if self.forwarder.peer(&anonymous).is_some()
+                && let Ok(call) = self.gateway.admit(SYNCHRONIZE, credentials, Some(TIMEOUT)).await
+            {
+                let filtering = async {
+                    // Without a valid token, the voter would only record refusals.
+                    if call.registry().catalog().is_ok() {
+                        self.forwarder.keep_filtering(call.registry());
+                    }
+                    Ok(())
+                };
+                let _retried_anyway: Result<(), Error> = call.run(filtering).await;
+            }
+            sleep(LAG_INTERVAL).await;
+        }
+    }
+
     /// The response of this member or of another member, whichever is newer.
     pub(super) async fn newest_response(
         self: &Arc<Self>,
