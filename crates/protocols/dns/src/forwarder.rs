@@ -286,10 +286,10 @@ impl Forwarder {
         let this = Arc::clone(self);
         self.tasks.spawn("dns-filters", TaskPolicy::Expendable, async move {
             while let Some(registry) = this.removals.next_caller(id) {
-                if this.peer(&registry).is_none() {
+                let Some(peer) = this.peer(&registry) else {
                     sleep(CHECK_INTERVAL).await;
                     continue;
-                }
+                };
                 let own = registry.catalog().ok();
                 let (known, readable) = own
                     .map(|own| (this.removals.known_checksum(&own), own.readable().clone()))
@@ -297,7 +297,12 @@ impl Forwarder {
                 let (response, duration) = this
                     .fetch_names(&registry, instance_filter::request(known.flatten()))
                     .await;
-                let pause = (duration * PAUSE_FACTOR).clamp(FILTER_PAUSE, 2 * TIMEOUT);
+                // The wait for a voter that hangs has not used the link.
+                let pause = if response.is_none() && !registry.peers_with_quorum().contains(&peer) {
+                    CHECK_INTERVAL
+                } else {
+                    (duration * PAUSE_FACTOR).clamp(FILTER_PAUSE, 2 * TIMEOUT)
+                };
                 let revision = response.as_ref().map_or(0, |it| it.revision.get());
                 this.highest_revision.fetch_max(revision, Ordering::Relaxed);
                 this.removals.update(id, response, readable, pause);

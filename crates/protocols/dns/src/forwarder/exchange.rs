@@ -54,7 +54,7 @@ impl Exchange {
     pub(super) fn expire_before(&self, time: Instant) {
         self.0.send_if_modified(|state| {
             state.confirmed.take_if(|(at, _)| *at < time);
-            state.forwarded_at.take_if(|at| *at < time);
+            state.forwarded_at.take_if(|at| *at < time && !state.is_pending);
             false
         });
     }

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::{TIMEOUT, WAIT_MAX};
 use crate::instance_filter::InstanceFilter;
 
-/// The updates continue for this time after the last contact with a voter, so that a short outage keeps the filters.
+/// After this time without contact to a voter, the updates end, and the next filter replaces all filters.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
 /// Together, these filters show 99 % of the removals even among 100,000 entries.
@@ -35,6 +35,8 @@ struct State {
     filters: VecDeque<(Revision, Arc<InstanceFilter>)>,
     /// The services that the filters were requested for.
     readable: Option<ReadableServices>,
+    /// The time of the last response.
+    confirmed_at: Option<Instant>,
     task: Option<Task>,
 }
 
@@ -115,10 +117,12 @@ impl Removals {
         let Some(task) = state.task.as_mut().filter(|it| it.id == id) else {
             return;
         };
-        let is_first = task
-            .due_at
-            .replace(Instant::now() + pause + TIMEOUT + WAIT_MAX)
-            .is_none();
+        task.due_at = Some(Instant::now() + pause + TIMEOUT + WAIT_MAX);
+        // Old filters may lack instances that have long returned.
+        let is_outdated = state.confirmed_at.is_none_or(|at| at.elapsed() > IDLE_MAX);
+        if response.is_some() {
+            state.confirmed_at = Some(Instant::now());
+        }
         let Some(filter) = response.and_then(|it| Some((it.revision, Arc::new(InstanceFilter::decode(&it.hashes)?))))
         else {
             return;
@@ -127,8 +131,7 @@ impl Removals {
         if state.readable == readable && state.filters.front().is_some_and(|newest| newest.0 > filter.0) {
             return;
         }
-        // The filters of an earlier task may lack instances that have long returned.
-        let kept = if is_first || state.readable != readable {
+        let kept = if is_outdated || state.readable != readable {
             0
         } else {
             FILTERS_MAX - 1
