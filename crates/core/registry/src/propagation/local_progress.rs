@@ -4,7 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use quorate_consensus::{PropagationQuery, PropagationStatus};
 use quorate_model::{Clock, FeatureLevel, LogIndex};
-use tokio::{sync::watch, time::sleep};
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
 
 use super::{AckStatus, ConsensusApi, Deadline, WatchSessions};
 
@@ -39,8 +42,8 @@ impl<Q: ConsensusApi, S: WatchSessions> LocalProgress<Q, S> {
     pub(crate) async fn wait(&self, query: &PropagationQuery, time_left: Duration) -> PropagationStatus {
         let deadline = Deadline::after(Arc::clone(&self.clock), time_left);
         let is_applied = self.wait_applied(query, &deadline).await
-            // Earlier progress markers would contain an older revision.
-            && deadline.wait_for(self.sessions.reached(query.revision)).await.is_ok();
+            // Earlier progress markers would contain an older revision. The last round of a barrier has no time left.
+            && timeout(deadline.left().unwrap_or_default(), self.sessions.reached(query.revision)).await.is_ok();
         if !is_applied {
             return PropagationStatus::default();
         }

@@ -285,6 +285,14 @@ async fn returns_at_once_without_watchers() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn member_without_time_left_reports_its_sessions() {
+    let member = FakePeers::new(1).of(1);
+    member.sessions.watch(7);
+    let status = member.local().wait(&query(), Duration::ZERO).await;
+    assert_eq!((status.applied, status.waiting.len()), (true, 1));
+}
+
+#[tokio::test(start_paused = true)]
 async fn returns_when_the_last_session_has_acknowledged() {
     let peers = FakePeers::new(3);
     (1..=3).for_each(|id| peers.sessions(id).watch(id));
