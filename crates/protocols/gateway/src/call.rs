@@ -126,10 +126,27 @@ impl Call {
     }
 
     /// Runs the handler of the request in the turns of its caller and until its deadline, and counts the result.
-    pub async fn run<T, E: Failure>(&self, handler: impl Future<Output = Result<T, E>>) -> Result<T, E> {
+    pub fn run<T, E: Failure>(
+        &self,
+        handler: impl Future<Output = Result<T, E>>,
+    ) -> impl Future<Output = Result<T, E>> {
+        self.run_in_queue(0, handler)
+    }
+
+    /// The same for a caller that stands for several clients. Its queues are served round robin, from its one budget.
+    pub async fn run_in_queue<T, E: Failure>(
+        &self,
+        queue: u64,
+        handler: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, E> {
         let parts = &*self.0;
         let handler = pin!(handler.instrument(parts.record.span()));
-        let in_turns = pin!(parts.gateway.turns.run(parts.account, &parts.is_blocked, handler));
+        let in_turns = pin!(
+            parts
+                .gateway
+                .turns
+                .run(parts.account, queue, &parts.is_blocked, handler)
+        );
         let result = parts.deadline.limit(in_turns).await;
         let result = result.unwrap_or_else(|error| Err(error.into()));
         let blocked_for = std::mem::take(&mut *self.held()).blocked_for.unwrap_or_default();
@@ -256,7 +273,7 @@ impl Call {
         let tasks = self.0.gateway.registry.tasks();
         tasks.spawn_finishing("stream-turn", TaskPolicy::Expendable, async move {
             let (parts, turn) = (&*call.0, pin!(async { call.charge(time) }));
-            parts.gateway.turns.run(parts.account, &parts.is_blocked, turn).await;
+            parts.gateway.turns.run(parts.account, 0, &parts.is_blocked, turn).await;
             let _stream_has_ended = done.send(());
         });
         let _is_stopping = taken.await;
