@@ -2,8 +2,6 @@
 
 use std::{cell::Cell, time::Duration};
 
-use tokio::time::{Instant, sleep};
-
 use super::*;
 
 /// The queries that are sent at a time. The buffer of a socket has room for them.
@@ -28,7 +26,6 @@ async fn flood_of_an_address_leaves_room_for_its_queries_for_another_team() {
         Message::from_vec(&buffer[..received.expect("the query is not dropped").unwrap()]).unwrap()
     };
     let flood = async |valid_queries| {
-        let started = Instant::now();
         for number in 0..BATCH_LEN {
             send(
                 &flooding,
@@ -42,8 +39,6 @@ async fn flood_of_an_address_leaves_room_for_its_queries_for_another_team() {
         // After this response, the socket of the member is empty.
         send(&other_address, "service.quorate.").await;
         receive(&other_address).await;
-        // The member spends at most a third of the time on choosing between the queries of an address.
-        sleep(2 * started.elapsed()).await;
     };
     for _ in 0..100 {
         flood(0).await;

@@ -515,12 +515,69 @@ async fn query_during_a_pause_of_a_member_omits_a_removed_instance() {
 #[tokio::test]
 #[ignore = "long: dns"]
 async fn first_query_after_a_restart_omits_a_removed_instance() {
-    let (cluster, dns, _proxies) = start_distant_learner().await;
+    let (cluster, dns, [link, _log]) = start_distant_learner().await;
     cluster.member(2).restart();
-    let connect = async || TcpStream::connect(dns.0).await.map_err(|error| error.to_string());
-    let mut connection = eventually(READY_WITHIN, "the port is open", connect).await;
-    let response = exchange(&mut connection, &query("s0.service.consul.", RecordType::A)).await;
-    assert_eq!(answers(&response), FORWARDED);
+    let first_answers = async || {
+        let connect = async || TcpStream::connect(dns.0).await.map_err(|error| error.to_string());
+        let mut connection = eventually(READY_WITHIN, "the port is open", connect).await;
+        answers(&exchange(&mut connection, &query("s0.service.consul.", RecordType::A)).await)
+    };
+    assert_eq!(first_answers().await, FORWARDED);
+    // Too slow for forwarded queries and for link tests.
+    link.set(Direction::ToClient, TrafficMode::Delayed(Duration::from_millis(1_700)));
+    cluster.member(2).restart();
+    assert_eq!(first_answers().await, ["10.0.0.2"]);
+    let callers = cluster.run(&["access", "check", "--callers"]).await;
+    let callers = format!("{callers:?}");
+    assert!(
+        callers.contains("127.") && !callers.contains("0.0.1.1") && !callers.contains("0.0.0.0"),
+        "{callers}"
+    );
+}
+
+#[tokio::test]
+#[ignore = "long: dns"]
+async fn last_filter_applies_to_forwarded_answers_with_host_names_and_addresses_of_nodes() {
+    let (cluster, dns, _proxies) = start_distant_learner().await;
+    for (id, host) in [
+        ("a", "localhost"),
+        ("b", "s1.service.consul"),
+        ("c", "10.0.1.3.node.consul"),
+    ] {
+        register(&cluster, "named", id, host, 80, &[]).await;
+    }
+    create_query(&cluster, &json!({"Name": "late", "Service": {"Service": "named"}})).await;
+    let api = HttpApi::at(consul::address(&cluster, 1));
+    for (node, address) in [("n1", "10.0.2.1"), ("n2", "10.0.2.2")] {
+        let body = json!({"Node": node, "Address": address, "Service": {"Service": "db", "Port": 80}});
+        api.send("PUT", "/v1/catalog/register", body.to_string()).await.ok();
+    }
+    let names = ["named.service.consul.", "late.query.consul."];
+    for name in names {
+        dns.wait_for(name, &["10.0.0.2", "10.0.0.5", "10.0.1.3", "127.0.0.1"])
+            .await;
+    }
+    dns.wait_for("db.service.consul.", &["10.0.2.1", "10.0.2.2"]).await;
+    let services = query(names[0], RecordType::SRV);
+    assert_eq!(dns.send(&services).await.answers.len(), 3);
+
+    cluster.run_ok(&["deregister", "named", "--id", "a"]).await;
+    cluster.run_ok(&["deregister", "s1", "--id", "new"]).await;
+    api.send("PUT", "/v1/catalog/deregister", r#"{"Node": "n1"}"#)
+        .await
+        .ok();
+    wait_for_a_new_filter(&cluster).await;
+    cluster.member(1).kill();
+    for name in names {
+        assert_eq!(dns.ask(name, RecordType::A).await.1, ["10.0.0.2", "10.0.1.3"], "{name}");
+    }
+    assert_eq!(dns.ask("db.service.consul.", RecordType::A).await.1, ["10.0.2.2"]);
+    let response = dns.send(&services).await;
+    assert_eq!(
+        answers(&response),
+        ["1 25600 80 10.0.1.3.node.consul.", "1 25600 80 s1.service.consul."]
+    );
+    assert_eq!(response.additionals.len(), 2, "{response}");
 }
 
 #[tokio::test]

@@ -2,15 +2,18 @@
 //!
 //! Relies on the form of [`super::records::Records`]: only the owners of additional records point into the answers.
 
-use std::{
-    collections::HashMap,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr},
-    str,
-};
+use std::{collections::HashMap, net::IpAddr, str};
 
 use hickory_proto::rr::RecordType;
+use quorate_model::Address;
 
-use super::records::{FIELDS_LEN, POINTER, POINTER_TARGET_MAX};
+use super::{
+    name,
+    records::{FIELDS_LEN, POINTER, POINTER_TARGET_MAX, write_record},
+};
+
+/// The first type for private use (RFC 6895). Clients never get a record of this type.
+const PROVENANCE: RecordType = RecordType::Unknown(65_280);
 
 /// The place of the number of answers in the header.
 const ANSWER_COUNT_AT: usize = 6;
@@ -42,9 +45,13 @@ pub(crate) fn rotate_answers(response: &mut [u8], start: usize, draw: usize) -> 
     Some(())
 }
 
-/// Keeps the records whose address and port `is_live` accepts; the port of an address record is 0. None if the response
+/// Keeps the records whose host and port `is_live` accepts; the port of an address record is 0. None if the response
 /// is malformed.
-pub(crate) fn retain_answers(response: &[u8], start: usize, is_live: impl Fn(IpAddr, u16) -> bool) -> Option<Vec<u8>> {
+pub(crate) fn retain_answers(
+    response: &[u8],
+    start: usize,
+    mut is_live: impl FnMut(&Address, u16) -> bool,
+) -> Option<Vec<u8>> {
     let (mut kept, mut at) = (response.get(..start)?.to_vec(), start);
     // The old and the new places of the names in SRV records.
     let mut moved = HashMap::new();
@@ -54,22 +61,25 @@ pub(crate) fn retain_answers(response: &[u8], start: usize, is_live: impl Fn(IpA
             let (place, record) = (at, &response[at..record_end(response, at)?]);
             at += record.len();
             let owner = read_u16(record, 0)?.checked_sub(POINTER).map(usize::from);
-            if owner
-                .and(endpoint(record))
-                .is_some_and(|(address, port)| !is_live(address, port))
-            {
+            let new_owner = owner
+                .filter(|owner| *owner >= start)
+                .map(|owner| (owner, moved.get(&owner).copied()));
+            let new_place = u16::try_from(kept.len()).ok()?;
+            // Written out for each of its addresses, a name could make the response too long.
+            let lacks_owner = matches!(new_owner, Some((_, None))) && new_place > POINTER_TARGET_MAX;
+            if endpoint(record).is_some_and(|(host, port)| !is_live(&host, port)) || lacks_owner {
                 continue;
             }
             count += 1;
             moved.insert(place + TARGET_AT, u16::try_from(kept.len() + TARGET_AT).ok()?);
-            match owner
-                .filter(|owner| *owner >= start)
-                .map(|owner| (owner, moved.get(&owner)))
-            {
+            match new_owner {
                 None => kept.extend(&record[..2]),
                 Some((_, Some(new))) => kept.extend((POINTER | new).to_be_bytes()),
                 // The removed answer with this name has left room for it.
-                Some((owner, None)) => kept.extend(response.get(owner..)?.split_inclusive(|byte| *byte == 0).next()?),
+                Some((owner, None)) => {
+                    kept.extend(response.get(owner..name_end(response, owner)?)?);
+                    moved.insert(owner, new_place);
+                }
             }
             kept.extend(&record[2..]);
         }
@@ -78,34 +88,65 @@ pub(crate) fn retain_answers(response: &[u8], start: usize, is_live: impl Fn(IpA
     Some(kept)
 }
 
-/// The address and the port in a record whose owner is a pointer.
-fn endpoint(record: &[u8]) -> Option<(IpAddr, u16)> {
-    let (kind, data) = (RecordType::from(read_u16(record, 2)?), record.get(2 + FIELDS_LEN..)?);
-    let label = |len: usize| str::from_utf8(data.get(7..7 + len)?).ok();
-    Some(match (kind, data.get(6)) {
-        (RecordType::A, _) => ((*data.first_chunk::<4>()?).into(), 0),
-        (RecordType::AAAA, _) => ((*data.first_chunk::<16>()?).into(), 0),
-        (RecordType::SRV, Some(8)) => (
-            Ipv4Addr::from(u32::from_str_radix(label(8)?, 16).ok()?).into(),
-            read_u16(data, 4)?,
-        ),
-        (RecordType::SRV, Some(32)) => (
-            Ipv6Addr::from(u128::from_str_radix(label(32)?, 16).ok()?).into(),
-            read_u16(data, 4)?,
-        ),
+/// Appends the last additional record of a response for another member.
+pub(crate) fn append_provenance(response: &mut Vec<u8>, data: &[u8]) {
+    let count = read_u16(response, ADDITIONAL_COUNT_AT).expect("a response has a header") + 1;
+    response[ADDITIONAL_COUNT_AT..][..2].copy_from_slice(&count.to_be_bytes());
+    write_record(response, &[0], PROVENANCE, 0, &[data]);
+}
+
+/// Removes that record, and returns its data, which are empty without the record. None if the response is malformed.
+pub(crate) fn take_provenance(response: &mut Vec<u8>, mut at: usize) -> Option<Vec<u8>> {
+    while at < response.len() {
+        let (fields, end) = (name_end(response, at)?, record_end(response, at)?);
+        if read_u16(response, fields)? == u16::from(PROVENANCE) {
+            let count = read_u16(response, ADDITIONAL_COUNT_AT)?.checked_sub(1)?;
+            response[ADDITIONAL_COUNT_AT..][..2].copy_from_slice(&count.to_be_bytes());
+            return Some(response.drain(at..end).skip(fields + FIELDS_LEN - at).collect());
+        }
+        at = end;
+    }
+    Some(Vec::new())
+}
+
+/// The host and the port in a record.
+#[expect(clippy::wildcard_enum_match_arm, reason = "services have no other records")]
+fn endpoint(record: &[u8]) -> Option<(Address, u16)> {
+    let fields = name_end(record, 0)?;
+    let data = record.get(fields + FIELDS_LEN..)?;
+    Some(match RecordType::from(read_u16(record, fields)?) {
+        RecordType::A => (IpAddr::from(*data.first_chunk::<4>()?).into(), 0),
+        RecordType::AAAA => (IpAddr::from(*data.first_chunk::<16>()?).into(), 0),
+        RecordType::CNAME => (host(data)?, 0),
+        RecordType::SRV => (host(data.get(6..)?)?, read_u16(data, 4)?),
         _ => return None,
     })
 }
 
-fn record_end(bytes: &[u8], mut at: usize) -> Option<usize> {
-    let fields = loop {
+/// The host with this encoded name.
+fn host(mut encoded: &[u8]) -> Option<Address> {
+    let mut labels = Vec::new();
+    while let len @ 1.. = *encoded.first()? {
+        let (label, rest) = encoded[1..].split_at_checked(len.into())?;
+        labels.push(str::from_utf8(label).ok()?);
+        encoded = rest;
+    }
+    let text = labels.join(".");
+    name::address_in(&text).map(Address::from).or_else(|| text.parse().ok())
+}
+
+fn name_end(bytes: &[u8], mut at: usize) -> Option<usize> {
+    loop {
         match *bytes.get(at)? {
-            0 => break at + 1,
-            _ if read_u16(bytes, at)? >= POINTER => break at + 2,
+            0 => return Some(at + 1),
+            _ if read_u16(bytes, at)? >= POINTER => return Some(at + 2),
             len => at += 1 + usize::from(len),
         }
-    };
-    let data = fields + FIELDS_LEN;
+    }
+}
+
+fn record_end(bytes: &[u8], at: usize) -> Option<usize> {
+    let data = name_end(bytes, at)? + FIELDS_LEN;
     Some(data + usize::from(read_u16(bytes, data - 2)?)).filter(|end| *end <= bytes.len())
 }
 
@@ -156,7 +197,7 @@ mod tests {
         let request = Request::parse(&query, Transport::Tcp).unwrap();
         for draw in 0..6 {
             let kept = request.retain_answers(&request.respond(&answer, draw), |host, port| {
-                host != hosts[0] && port != 80
+                host.ip() != Some(hosts[0]) && port != 80
             });
             let kept = Message::from_vec(&kept.unwrap()).unwrap();
             let targets = kept.answers.iter().map(|record| {

@@ -4,6 +4,7 @@
 
 mod exchange;
 mod existing_names;
+mod filter_requests;
 mod groups;
 mod peer_choice;
 mod removals;
@@ -25,19 +26,20 @@ use quorate_registry::{CallerRegistry, DnsNameRange, DnsNames, DnsQuery, DnsResp
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::{
-    Parts, TimesToLive, instance_filter,
+    Parts, TimesToLive,
     message::{Answer, Request, Transport, has_answers},
+    name_pattern::NamePattern,
     pauses::Pauses,
     read_queues::ReadQueues,
     remote_waits,
     server::CONCURRENT_QUERIES,
 };
 use existing_names::{Existing, ExistingNames};
-use groups::Groups;
 use peer_choice::PeerChoice;
 
 pub(crate) use exchange::Exchange;
-pub(crate) use groups::{GroupLimit, Permit};
+pub(crate) use filter_requests::FilterRequests;
+pub(crate) use groups::{GroupLimit, Groups, Permit};
 pub(crate) use removals::Removals;
 pub(crate) use wanted::Wanted;
 
@@ -56,8 +58,8 @@ const UNKNOWN_WAITING_MAX: usize = 64;
 /// The queries that wait although their [`Room`] is scarce: a fifth of the lowest limit of TCP connections.
 pub(crate) const SCARCE_WAITING_MAX: usize = 32;
 
-/// A short response fits into one packet.
-pub(crate) const SHORT_LEN_MAX: usize = 1_232;
+/// A short response fits into one packet: the usual 1,232 bytes, and the provenance of registered addresses.
+pub(crate) const SHORT_LEN_MAX: usize = 1_280;
 
 /// The slots for queries with short responses. Most responses only confirm a fingerprint, in about 100 bytes.
 const SHORT_SLOTS: usize = 256;
@@ -73,9 +75,6 @@ pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The shortest pause between two lists of new names. Each list makes the other member visit all instances.
 const LIST_PAUSE: Duration = Duration::from_millis(500);
-
-/// The same for filters of instances.
-const FILTER_PAUSE: Duration = Duration::from_millis(1_500);
 
 /// The memory of each cache: about 30,000 short responses.
 const CACHE_LEN_MAX: usize = 32 << 20;
@@ -130,11 +129,11 @@ pub(crate) struct Forwarder {
     /// The highest revision of all responses; 0 before the first response.
     highest_revision: AtomicU64,
     peer: PeerChoice,
-    pauses: Pauses,
+    pub(crate) pauses: Pauses,
 }
 
 impl Forwarder {
-    pub(crate) fn new(parts: &Parts, pauses: Pauses) -> Self {
+    pub(crate) fn new(parts: &Parts) -> Self {
         Self {
             tasks: parts.tasks.clone(),
             ttl: parts.ttl,
@@ -154,7 +153,7 @@ impl Forwarder {
             list_slot: Arc::default(),
             highest_revision: AtomicU64::new(0),
             peer: PeerChoice::default(),
-            pauses,
+            pauses: Pauses::default(),
         }
     }
 
@@ -192,7 +191,6 @@ impl Forwarder {
         if self.peer(registry).is_none() {
             return known();
         }
-        self.keep_filtering(registry);
         let mut classified: Option<(usize, Groups)> = None;
         let mut groups = || {
             let count = self.names.count();
@@ -238,6 +236,10 @@ impl Forwarder {
         known()
     }
 
+    pub(crate) fn pattern_of(&self, message: &[u8]) -> NamePattern {
+        self.names.pattern_of(message, &self.datacenter)
+    }
+
     /// The team and the service that a name belongs to.
     pub(crate) fn groups_of_name(&self, call: &Call, wanted: &Wanted, team: impl FnOnce(&ServiceKey) -> u64) -> Groups {
         let existing = self
@@ -276,39 +278,6 @@ impl Forwarder {
         self.store(&query, &exchange, slot.groups());
         let task = Arc::clone(self).forward(registry.clone(), query, exchange, slot);
         self.tasks.spawn("dns-forward", TaskPolicy::Expendable, task);
-    }
-
-    /// Requests filters while this member is behind.
-    pub(crate) fn keep_filtering(self: &Arc<Self>, registry: &CallerRegistry) {
-        let Some(id) = self.removals.note_contact(registry, self.pauses.last_end()) else {
-            return;
-        };
-        let this = Arc::clone(self);
-        self.tasks.spawn("dns-filters", TaskPolicy::Expendable, async move {
-            while let Some(registry) = this.removals.next_caller(id) {
-                let Some(peer) = this.peer(&registry) else {
-                    sleep(CHECK_INTERVAL).await;
-                    continue;
-                };
-                let own = registry.catalog().ok();
-                let (known, readable) = own
-                    .map(|own| (this.removals.known_checksum(&own), own.readable().clone()))
-                    .unzip();
-                let (response, duration) = this
-                    .fetch_names(&registry, instance_filter::request(known.flatten()))
-                    .await;
-                // The wait for a voter that hangs has not used the link.
-                let pause = if response.is_none() && !registry.peers_with_quorum().contains(&peer) {
-                    CHECK_INTERVAL
-                } else {
-                    (duration * PAUSE_FACTOR).clamp(FILTER_PAUSE, 2 * TIMEOUT)
-                };
-                let revision = response.as_ref().map_or(0, |it| it.revision.get());
-                this.highest_revision.fetch_max(revision, Ordering::Relaxed);
-                this.removals.update(id, response, readable, pause);
-                sleep(pause).await;
-            }
-        });
     }
 
     fn known(&self, question: &Question, sender: Option<Sender>) -> Option<Exchange> {
@@ -396,13 +365,17 @@ impl Forwarder {
         let (Some(peer), sent_at) = (self.peer(registry), Instant::now()) else {
             return (None, Duration::ZERO);
         };
+        (self.fetch_names_of(peer, registry, range).await, sent_at.elapsed())
+    }
+
+    async fn fetch_names_of(&self, peer: MemberId, registry: &CallerRegistry, range: DnsNameRange) -> Option<DnsNames> {
         let names = timeout(TIMEOUT, registry.list_dns_names(peer, range)).await;
         let names = names.unwrap_or_else(|elapsed| Err(elapsed.to_string()));
         if let Err(problem) = &names {
             tracing::debug!(%peer, problem, "a request for DNS names has failed");
             self.peer.note_failure(peer);
         }
-        (names.ok(), sent_at.elapsed())
+        names.ok()
     }
 
     /// Asks for a short response, and then for a long response if necessary.

@@ -4,10 +4,15 @@
 
 use std::{net::IpAddr, sync::Arc};
 
-use quorate_consul_mapping::attributes::Attributes;
-use quorate_model::{Address, AddressKind, ResolvedInstance, Revision, ServiceKey, prepared_query::StoredQuery};
-use quorate_registry::{DnsNameRange, DnsNames, ReadableCatalog};
+use quorate_consul_mapping::{
+    attributes::{self, Attributes, ServiceId},
+    discovery::{self, MEMBERS_SERVICE},
+};
+use quorate_model::{Address, AddressKind, ResolvedInstance, Revision, ServiceKey};
+use quorate_registry::{DnsNameRange, DnsNames, ReadableCatalog, domain_name::Selection};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+use super::{name, reader::Member};
 
 /// A request for the names after this revision asks for a filter.
 const LAST_REVISION: Revision = Revision::new(u64::MAX);
@@ -34,8 +39,8 @@ pub(crate) struct InstanceFilter {
 }
 
 /// Computes the entries of a service.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct ServiceDigests(u64);
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct ServiceDigests(pub(crate) u64);
 
 /// Asks for a filter, unless its checksum is `known`.
 pub(crate) fn request(known: Option<u32>) -> DnsNameRange {
@@ -50,18 +55,25 @@ pub(crate) fn is_request(range: DnsNameRange) -> bool {
 }
 
 /// Visits all instances, and so needs a worker.
-pub(crate) fn respond(catalog: &ReadableCatalog, range: DnsNameRange, salt: u32) -> DnsNames {
-    let mut digests: Vec<u64> = catalog.all_queries().after(None).flat_map(query_digests).collect();
+pub(crate) fn respond(catalog: &ReadableCatalog, members: &[Member], range: DnsNameRange, salt: u32) -> DnsNames {
+    let mut digests = Vec::new();
+    let node_address =
+        |node: &str| discovery::node_address(&catalog.referenced_instance(&attributes::node_key(node).ok()?)?).cloned();
+    let servers = ServiceDigests::of(&Selection::new(MEMBERS_SERVICE).expect("the name is valid").key());
+    for member in members.iter().filter(|it| it.is_alive) {
+        let address = node_address(&member.host.to_string());
+        digests.extend(servers.endpoint(address.as_ref().unwrap_or(&member.host), member.peer_port));
+    }
     for key in catalog.all_services() {
         let service = ServiceDigests::of(key);
         for instance in catalog.instances(key).iter().filter(|it| is_live(it)) {
             for endpoint in instance.spec().endpoints() {
                 digests.extend(service.endpoint(&endpoint.address, endpoint.port.get()));
             }
-            if instance.spec().endpoints().iter().any(|it| it.address.ip().is_none())
-                || Attributes::of(instance).is_some_and(|it| it.uses_node_address)
+            if Attributes::of(instance).is_some_and(|it| it.uses_node_address)
+                && let Some(address) = node_address(&ServiceId::of(instance).node)
             {
-                digests.push(service.indirect());
+                digests.extend(service.endpoint(&address, discovery::address_and_port(&instance.instance).1));
             }
         }
     }
@@ -79,29 +91,6 @@ pub(crate) fn respond(catalog: &ReadableCatalog, range: DnsNameRange, salt: u32)
 /// Names with an origin select idle copies too.
 pub(crate) fn is_live(instance: &ResolvedInstance) -> bool {
     instance.is_available() || instance.is_idle()
-}
-
-/// Whether `name` still stands for this prepared query: the query is unchanged, and no query matches more of the name.
-pub(crate) fn finds_same_query(filters: &[Arc<InstanceFilter>], name: &str, own: &StoredQuery) -> bool {
-    let prefixes = (own.definition.name.as_str().len() + 1..=name.len()).filter_map(|len| name.get(..len));
-    let mut others = prefixes
-        .map(|it| query_name_digests(it, true))
-        .chain(own.definition.name.is_prefix().then(|| query_name_digests(name, false)));
-    may_contain(filters, &query_digests(own)) && !others.any(|digests| may_contain(filters, &digests))
-}
-
-fn query_digests(query: &StoredQuery) -> Vec<u64> {
-    let (name, version) = (
-        &query.definition.name,
-        xxh3_64(&query.modify_revision.get().to_le_bytes()),
-    );
-    [&query_name_digests(name.as_str(), name.is_prefix())[..], &[version]].concat()
-}
-
-/// A name has several entries, because the false positives of all prefixes of a DNS name add up.
-fn query_name_digests(name: &str, is_prefix: bool) -> [u64; 4] {
-    let name = name.to_lowercase();
-    [1, 3, 5, 7].map(|seed| xxh3_64_with_seed(name.as_bytes(), seed + u64::from(is_prefix)))
 }
 
 /// Whether all filters may contain all digests.
@@ -123,17 +112,14 @@ impl ServiceDigests {
 
     /// The host alone, and with its port unless that is 0.
     pub(crate) fn endpoint(self, host: &Address, port: u16) -> [u64; 2] {
-        let host = match host.kind() {
+        // An SRV record does not show whether an instance has registered an address, or the name of that address.
+        let named = host.host().and_then(name::address_in).map(Address::from);
+        let host = match named.as_ref().unwrap_or(host).kind() {
             AddressKind::Ip(IpAddr::V4(ip)) => xxh3_64_with_seed(&ip.to_ipv6_mapped().octets(), self.0),
             AddressKind::Ip(IpAddr::V6(ip)) => xxh3_64_with_seed(&ip.octets(), self.0),
             AddressKind::Host(name) => xxh3_64_with_seed(name.as_bytes(), self.0),
         };
         [0, port].map(|port| xxh3_64_with_seed(&port.to_le_bytes(), host))
-    }
-
-    /// Marks a service whose answers have addresses of host names or of nodes, which the filter lacks.
-    pub(crate) fn indirect(self) -> u64 {
-        self.0
     }
 }
 
@@ -193,14 +179,6 @@ impl InstanceFilter {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn dense_filters_show_no_query_that_does_not_exist() {
-        let live: Vec<u64> = (0..100_000).collect();
-        let filters: Vec<_> = (0..4).map(|salt| Arc::new(InstanceFilter::new(&live, salt))).collect();
-        let is_shown = |number: &u32| may_contain(&filters, &query_name_digests(&format!("geo-{number}"), true));
-        assert_eq!((0..10_000).filter(is_shown).count(), 0);
-    }
 
     #[test]
     fn filters_contain_all_live_instances_and_few_removed_instances() {

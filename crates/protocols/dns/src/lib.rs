@@ -12,9 +12,11 @@ mod labels;
 mod message;
 mod name;
 mod name_list;
+mod name_pattern;
 mod overload;
 mod pauses;
 mod peers;
+mod provenance;
 mod read_queues;
 mod reader;
 mod records;
@@ -27,9 +29,11 @@ mod templates;
 use std::sync::Arc;
 
 use quorate_gateway::Gateway;
+use quorate_model::Clock;
 use quorate_registry::{Registry, TaskPolicy, Tasks};
 use rand::rngs::StdRng;
 
+use forwarder::FilterRequests;
 use resolver::Resolver;
 
 pub use hosts::{HostLookups, Hosts, ServiceHosts};
@@ -67,7 +71,7 @@ pub struct Parts {
 
 /// Answers DNS queries. Cheap to clone.
 #[derive(Debug, Clone)]
-pub struct Dns(Arc<Resolver>);
+pub struct Dns(Arc<Resolver>, Arc<dyn Clock>);
 
 // === impl Dns ===
 
@@ -75,10 +79,14 @@ impl Dns {
     /// Creates the front end.
     pub fn new(parts: Parts, hosts: Hosts, registry: &Registry) -> Self {
         let (tasks, resolver) = (parts.tasks.clone(), Arc::new(Resolver::new(parts, hosts)));
-        let pauses = resolver.pauses.clone().observe(Arc::clone(registry.clock()));
+        let pauses = resolver.forwarder.pauses.clone().observe(Arc::clone(registry.clock()));
         tasks.spawn("dns-pauses", TaskPolicy::Expendable, pauses);
-        let lag = Arc::clone(&resolver).observe_lag(registry.clone());
-        tasks.spawn("dns-lag", TaskPolicy::Expendable, lag);
-        Self(resolver)
+        let filters = FilterRequests::new(
+            Arc::clone(&resolver.forwarder),
+            resolver.gateway.clone(),
+            registry.clone(),
+        );
+        tasks.spawn("dns-filters", TaskPolicy::Expendable, filters.run());
+        Self(resolver, Arc::clone(registry.clock()))
     }
 }

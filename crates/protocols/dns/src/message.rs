@@ -1,16 +1,17 @@
 //! DNS messages: parses queries, and assembles responses within the limits of their transport.
 
-use std::{net::IpAddr, sync::Arc};
+use std::sync::Arc;
 
 use hickory_proto::{
     op::{Header, MessageType, OpCode, Query, ResponseCode},
     rr::{Name, RecordType},
     serialize::binary::{BinDecodable as _, BinDecoder},
 };
+use quorate_model::Address;
 
 use super::{
     QUERY_LEN_MAX,
-    encoded_answers::{retain_answers, rotate_answers},
+    encoded_answers::{retain_answers, rotate_answers, take_provenance},
     records::Records,
 };
 
@@ -24,7 +25,7 @@ const UDP_LEN_MAX: u16 = 8_192;
 const TCP_LEN_MAX: u16 = 64_000;
 
 /// The lengths of the header, of the type and the class of a question, and of an OPT record without options.
-const HEADER_LEN: usize = 12;
+pub(crate) const HEADER_LEN: usize = 12;
 const QUESTION_FIELDS_LEN: usize = 4;
 const OPT_LEN: usize = 11;
 
@@ -151,17 +152,23 @@ impl<'a> Request<'a> {
         bytes
     }
 
-    /// Makes the response to [`Self::canonical`] a response to this query. None if it is malformed.
-    pub(crate) fn adopt(&self, response: &[u8], draw: usize) -> Option<Vec<u8>> {
+    /// Makes the response to [`Self::canonical`] a response to this query, and separates its encoded provenance.
+    /// None if the response is malformed.
+    pub(crate) fn adopt(&self, response: &[u8], draw: usize) -> Option<(Vec<u8>, Vec<u8>)> {
         let head = self.envelope.head;
         let records = response.get(head.len()..)?;
         let mut adopted = [&head[..2], &response[2..HEADER_LEN], &head[HEADER_LEN..], records].concat();
         rotate_answers(&mut adopted, head.len(), draw)?;
-        Some(adopted)
+        let provenance = take_provenance(&mut adopted, head.len())?;
+        Some((adopted, provenance))
     }
 
-    /// A response to this query without the addresses and ports that `is_live` rejects. None if it is malformed.
-    pub(crate) fn retain_answers(&self, response: &[u8], is_live: impl Fn(IpAddr, u16) -> bool) -> Option<Vec<u8>> {
+    /// A response to this query without the hosts and ports that `is_live` rejects. None if it is malformed.
+    pub(crate) fn retain_answers(
+        &self,
+        response: &[u8],
+        is_live: impl FnMut(&Address, u16) -> bool,
+    ) -> Option<Vec<u8>> {
         retain_answers(response, self.envelope.head.len(), is_live)
     }
 

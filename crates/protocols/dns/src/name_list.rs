@@ -14,7 +14,7 @@ use quorate_model::{ResolvedInstance, Revision, ServiceKey};
 use quorate_registry::{DnsNameRange, DnsNames, ReadableCatalog};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{labels::labels_of, name::NAME_LEN_MAX};
+use super::{labels::labels_of, name::NAME_LEN_MAX, name_pattern::word_digests};
 
 /// The names in a list: 8 KiB, so that even a slow link carries a list each second.
 const LIST_LEN_MAX: usize = 2_048;
@@ -23,7 +23,7 @@ const LIST_LEN_MAX: usize = 2_048;
 const PAGE_LEN_MAX: usize = 8_192;
 
 /// The hashes that are computed for each place in a list. The instances of a service mostly repeat its labels.
-const WORK_FACTOR: usize = 8;
+const WORK_FACTOR: usize = 16;
 
 /// The names that are read from a catalog. A member keeps up to twice as many, in 5 MiB.
 pub(crate) const NAMES_MAX: usize = 400_000;
@@ -94,7 +94,8 @@ pub(crate) fn list(catalog: &ReadableCatalog, after: Revision, len_max: usize) -
             .chain(with_parents(name.as_str()).map(ListedName::Query));
         let hashes = names
             .map(ListedName::digest)
-            .chain([ListedName::Query(&query.id.to_string()).digest()]);
+            .chain([ListedName::Query(&query.id.to_string()).digest()])
+            .chain(word_digests(&format!("{}.{}", name.as_str(), query.id)));
         let team = query.definition.service_key().map(|key| team_of(catalog, &key));
         teams.entry(team).or_default().push_back(Box::new(hashes));
     }
@@ -113,7 +114,7 @@ pub(crate) fn list(catalog: &ReadableCatalog, after: Revision, len_max: usize) -
     }
 }
 
-/// The service first, then its labels, then its hosts.
+/// The service first, then its labels, then its hosts, each with its words.
 fn names_of_service(key: &ServiceKey, changed: &[ResolvedInstance], after: Revision) -> impl Iterator<Item = u32> {
     let is_new = changed.iter().all(|it| it.instance.create_revision() > after);
     let decoded = names::decode(key.service.as_str());
@@ -122,6 +123,12 @@ fn names_of_service(key: &ServiceKey, changed: &[ResolvedInstance], after: Revis
         .filter(|_| is_new);
     let service: Vec<_> = spellings
         .map(|name| ListedName::Service(key.namespace.as_str(), name).digest())
+        .chain(
+            [key.namespace.as_str(), key.service.as_str(), &decoded]
+                .into_iter()
+                .filter(|_| is_new)
+                .flat_map(word_digests),
+        )
         .collect();
     let labels = changed.iter().flat_map(move |instance| {
         let origin = instance
@@ -132,6 +139,7 @@ fn names_of_service(key: &ServiceKey, changed: &[ResolvedInstance], after: Revis
             .chain(labels_of(instance).into_iter().flat_map(move |label| {
                 with_parents(&label)
                     .map(|name| ListedName::Label(key, name).digest())
+                    .chain(word_digests(&label))
                     .collect::<Vec<_>>()
             }))
     });
@@ -146,9 +154,10 @@ fn hosts_of(instance: &ResolvedInstance) -> Vec<u32> {
         ListedName::Host(host).digest()
     });
     // The node of an address always exists.
-    let nodes = with_parents(&node)
-        .filter(|_| node.parse::<IpAddr>().is_err())
-        .map(digest);
+    let named = node.parse::<IpAddr>().is_err().then_some(&node);
+    let nodes = named
+        .into_iter()
+        .flat_map(|node| with_parents(node).map(digest).chain(word_digests(node)));
     let addresses = instance.spec().endpoints().iter().filter_map(|it| it.address.ip());
     nodes
         .chain(addresses.map(|address| digest(&address.to_string())))

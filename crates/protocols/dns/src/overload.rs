@@ -1,7 +1,7 @@
 //! Selects the UDP queries that run while an address sends more than this member can answer.
 //!
-//! The gateway runs the queries of an address in the order of their arrival, and that address may be the resolver of
-//! many teams. So a flood must neither take all places of its address, nor keep the queue of its address long.
+//! An address may be the resolver of many teams. So its queries are sorted into groups, each with a share of the places
+//! and a queue for the processor. Sorting is slower than a flood, and so its results are cached by [`NamePattern`].
 
 use std::{
     collections::HashMap,
@@ -15,9 +15,10 @@ use quorate_registry::{CallerKey, CallerLimit, CallerRegistry, Share, Shares};
 use tokio::time::Instant;
 
 use super::{
-    forwarder::{GroupLimit, Permit},
+    forwarder::{GroupLimit, Groups, Permit},
     name_list::team_of,
-    server::{CONCURRENT_QUERIES, Place},
+    name_pattern::NamePattern,
+    server::CONCURRENT_QUERIES,
 };
 
 /// The queries beyond the share of their address. Further queries are dropped: in the buffer of the socket, they would
@@ -36,14 +37,23 @@ const FEW_QUERIES: usize = 160;
 /// The queries of delayed addresses for unknown names that wait for their first turn. Further queries are dropped.
 const DELAYED_UNKNOWN_MAX: usize = 128;
 
-/// Sorting queries into groups happens outside the turns, and so may take only this fraction of the time.
-const SORTING_DIVISOR: u32 = 3;
+/// Sorting queries into groups happens outside the turns, and so may take only this fraction of the time for new
+/// patterns, and as much for cached patterns, which also stand for the names that no list has yet.
+const SORTING_DIVISOR: u32 = 4;
 
 /// The time whose fraction a burst may use in advance.
 const SORTING_ADVANCE: Duration = Duration::from_millis(100);
 
-/// With more received queries that have not begun, sorting stops: the socket must not overflow.
+/// With more received queries that have not begun, the socket may overflow. Then only new patterns are sorted, with
+/// a shorter advance.
 const BACKLOG_MAX: usize = 384;
+const BACKLOG_ADVANCE: Duration = Duration::from_millis(20);
+
+/// Each cache of groups has about 30,000 patterns.
+const PATTERNS_LEN_MAX: usize = 16 << 20;
+
+/// An older pattern counts as new, because its name may have been registered since.
+const PATTERN_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// The cached teams of services: a few MiB. Finding a team visits all roles.
 const TEAMS_LEN_MAX: usize = 4 << 20;
@@ -54,6 +64,24 @@ const TEAM_AGE_MAX: Duration = Duration::from_secs(60);
 pub(crate) struct Permits {
     reserved: Option<Permit>,
     queued: Option<Permit>,
+    pub(crate) queue: u64,
+}
+
+#[derive(Debug)]
+pub(crate) enum Admission {
+    Granted(Permits),
+    /// The name of the query decides.
+    Unsorted(Contender),
+}
+
+/// A query of an address that is delayed or beyond its share.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Contender {
+    caller: CallerKey,
+    has_share: bool,
+    is_delayed: bool,
+    pub(crate) pattern: NamePattern,
+    is_cached: bool,
 }
 
 #[derive(Debug)]
@@ -62,6 +90,9 @@ pub(crate) struct Overload {
     reserve: GroupLimit,
     delayed_unknown: GroupLimit,
     teams: ResponseCache<ServiceKey, Instant, u64>,
+    /// The patterns that have stood for one existing name, which invented names would push out of `other_patterns`.
+    existing_patterns: ResponseCache<(CallerKey, NamePattern), (), (Instant, Groups)>,
+    other_patterns: ResponseCache<(CallerKey, NamePattern), (), (Instant, Groups)>,
     state: Mutex<State>,
 }
 
@@ -69,34 +100,71 @@ pub(crate) struct Overload {
 struct State {
     /// Few addresses can have more than [`FEW_QUERIES`].
     delayed_at: HashMap<CallerKey, Instant>,
-    sorting_paid_at: Instant,
+    /// For new and for cached patterns.
+    sorting_paid_at: [Instant; 2],
 }
 
 impl Overload {
     pub(crate) fn new(gateway: &Gateway) -> Self {
+        Self::with_shares(gateway.new_limit(CallerLimit::Requests, CONCURRENT_QUERIES))
+    }
+
+    fn with_shares(shares: Arc<Shares>) -> Self {
         Self {
-            shares: gateway.new_limit(CallerLimit::Requests, CONCURRENT_QUERIES),
+            shares,
             reserve: GroupLimit::new(RESERVED_QUERIES),
             delayed_unknown: GroupLimit::new(DELAYED_UNKNOWN_MAX),
             teams: ResponseCache::new(TEAMS_LEN_MAX),
+            existing_patterns: ResponseCache::new(PATTERNS_LEN_MAX),
+            other_patterns: ResponseCache::new(PATTERNS_LEN_MAX),
             state: Mutex::new(State {
                 delayed_at: HashMap::new(),
-                sorting_paid_at: Instant::now(),
+                sorting_paid_at: [Instant::now(); 2],
             }),
         }
     }
 
     /// None if the query has to be dropped at once.
-    pub(crate) fn enter(&self, caller: CallerKey, backlog: usize) -> Option<(Place, Option<Share>)> {
+    pub(crate) fn enter(
+        &self,
+        caller: CallerKey,
+        backlog: usize,
+        pattern: impl FnOnce() -> NamePattern,
+    ) -> Option<(Admission, Option<Share>)> {
         let now = Instant::now();
         let (share, mut state) = (self.shares.acquire(caller, 1).ok(), self.state());
         state.delayed_at.retain(|_, at| now - *at < DELAYED_FOR);
-        let may_sort = backlog <= BACKLOG_MAX && state.sorting_paid_at < now + SORTING_ADVANCE;
-        let place = Place::Udp {
-            has_share: share.is_some(),
-            is_delayed: may_sort && state.delayed_at.contains_key(&caller),
+        let (has_share, is_delayed, paid_at) = (
+            share.is_some(),
+            state.delayed_at.contains_key(&caller),
+            state.sorting_paid_at,
+        );
+        drop(state);
+        if has_share && !is_delayed {
+            return Some((Admission::Granted(Permits::default()), share));
+        }
+        let (pattern, caches) = (pattern(), [&self.existing_patterns, &self.other_patterns]);
+        let known = caches.iter().find_map(|it| it.get(&(caller, pattern), |()| true));
+        let is_cached = known.is_some_and(|(at, _)| now - at < PATTERN_AGE_MAX);
+        let contender = Contender {
+            caller,
+            has_share,
+            is_delayed,
+            pattern,
+            is_cached,
         };
-        (share.is_some() || may_sort).then_some((place, share))
+        let debt = paid_at[usize::from(is_cached)].saturating_duration_since(now);
+        let may_sort = if backlog <= BACKLOG_MAX {
+            debt < SORTING_ADVANCE
+        } else {
+            !is_cached && debt < BACKLOG_ADVANCE
+        };
+        let admission = match known {
+            _ if may_sort => Admission::Unsorted(contender),
+            Some((_, groups)) => Admission::Granted(self.permits(contender, groups, |limit| limit.acquire(groups))?),
+            None => Admission::Granted(has_share.then(Permits::default)?),
+        };
+        Some((admission, share))
     }
 
     pub(crate) fn team_of(&self, registry: &CallerRegistry, key: &ServiceKey) -> u64 {
@@ -113,13 +181,35 @@ impl Overload {
             })
     }
 
-    /// The permits for a contended place; none if the query is refused.
+    /// The permits for a query that was sorted into `groups`; none if the query is refused.
     pub(crate) fn admit(
         &self,
-        caller: CallerKey,
-        place: Place,
+        query: Contender,
         arrived_at: Instant,
-        is_unknown: bool,
+        groups: Groups,
+        acquire: impl Fn(&GroupLimit) -> Option<Permit>,
+    ) -> Option<Permits> {
+        let key = (query.caller, query.pattern);
+        let has_existed =
+            query.pattern.is_exact && (!groups.is_unknown || self.existing_patterns.get(&key, |()| true).is_some());
+        let cache = if has_existed {
+            &self.existing_patterns
+        } else {
+            &self.other_patterns
+        };
+        cache.insert(key, (), (arrived_at, groups), size_of::<Groups>());
+        let permits = self.permits(query, groups, acquire);
+        // A pause of the process must not count in full.
+        let time = arrived_at.elapsed().min(SORTING_ADVANCE / SORTING_DIVISOR / 2);
+        let paid_at = &mut self.state().sorting_paid_at[usize::from(query.is_cached)];
+        *paid_at = arrived_at.max(*paid_at) + time * SORTING_DIVISOR;
+        permits
+    }
+
+    fn permits(
+        &self,
+        query: Contender,
+        groups: Groups,
         acquire: impl Fn(&GroupLimit) -> Option<Permit>,
     ) -> Option<Permits> {
         let acquire_if = |is_needed: bool, limit| {
@@ -129,18 +219,15 @@ impl Overload {
                 Some(None)
             }
         };
-        let queued = acquire_if(place.is_delayed() && is_unknown, &self.delayed_unknown);
-        let reserved = acquire_if(!place.has_share(), &self.reserve);
-        let mut state = self.state();
-        // A pause of the process must not count in full.
-        let time = arrived_at.elapsed().min(SORTING_ADVANCE);
-        state.sorting_paid_at = state.sorting_paid_at.max(arrived_at) + time * SORTING_DIVISOR;
+        let queued = acquire_if(query.is_delayed && groups.is_unknown, &self.delayed_unknown);
+        let reserved = acquire_if(!query.has_share, &self.reserve);
         if queued.is_none() {
-            state.delayed_at.insert(caller, arrived_at);
+            self.state().delayed_at.insert(query.caller, Instant::now());
         }
         Some(Permits {
             reserved: reserved?,
             queued: queued?,
+            queue: groups.queue,
         })
     }
 
@@ -156,5 +243,43 @@ impl Overload {
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::name_pattern::tests::pattern;
+
+    #[tokio::test(start_paused = true)]
+    async fn flood_beyond_the_time_for_sorting_leaves_places_and_a_queue_to_another_team() {
+        let overload = Overload::with_shares(Arc::new(Shares::new(
+            CallerLimit::Requests,
+            CONCURRENT_QUERIES,
+            Arc::default(),
+        )));
+        let (arrived_at, mut sorted) = (Instant::now(), 0);
+        tokio::time::advance(Duration::from_millis(1)).await;
+        let mut send = |name: &str, team, backlog| {
+            let (admission, share) = overload.enter(CallerKey::Unknown, backlog, || pattern(name))?;
+            let groups = Groups::of_team(team);
+            let permits = match admission {
+                Admission::Granted(permits) => permits,
+                Admission::Unsorted(query) => {
+                    sorted += 1;
+                    overload.admit(query, arrived_at, groups, |limit| limit.acquire(groups))?
+                }
+            };
+            Some((permits, share))
+        };
+        let flood: Vec<_> = (0..10_000)
+            .filter_map(|number| send(&format!("x{number}.api.service.consul"), 1, 0))
+            .collect();
+        assert!(flood.len() < CONCURRENT_QUERIES);
+        for backlog in [2 * BACKLOG_MAX, 0] {
+            let (permits, _) = send("web.service.consul", 2, backlog).unwrap();
+            assert!(flood.iter().all(|(it, _)| it.queue != permits.queue));
+        }
+        assert!(sorted < 30, "{sorted} queries of 1 ms were sorted");
     }
 }

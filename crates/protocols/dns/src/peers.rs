@@ -14,7 +14,7 @@ use rand::{SeedableRng as _, rngs::StdRng};
 use tokio::sync::oneshot;
 
 use super::{
-    Hosts, Parts, Resolver, TimesToLive, forwarder::TIMEOUT, instance_filter, name_list, resolver::SYNCHRONIZE,
+    Hosts, Parts, Resolver, TimesToLive, forwarder::TIMEOUT, instance_filter, name_list, reader, resolver::SYNCHRONIZE,
     server::CONCURRENT_QUERIES,
 };
 
@@ -35,7 +35,9 @@ pub async fn serve_peers(mut queries: DnsQueries, gateway: Gateway, tasks: Tasks
             datacenter: datacenter.to_owned(),
             random: StdRng::from_rng(&mut random),
         };
-        let resolver = Arc::new(Resolver::new(parts, hosts.clone()));
+        let mut resolver = Resolver::new(parts, hosts.clone());
+        resolver.serves_peers = true;
+        let resolver = Arc::new(resolver);
         resolvers.push_front(Arc::clone(&resolver));
         resolvers.truncate(RESOLVERS_MAX);
         resolver
@@ -75,8 +77,9 @@ async fn list_names(gateway: &Gateway, range: DnsNameRange, sender: Option<Sende
     let listing = async {
         let (worker, catalog) = (call.worker().await?, call.registry().catalog()?);
         if is_filter {
+            let members = reader::members(call.registry());
             return worker
-                .run(move || instance_filter::respond(&catalog, range, salt))
+                .run(move || instance_filter::respond(&catalog, &members, range, salt))
                 .await;
         }
         worker.run(move || name_list::list_for_peer(&catalog, range)).await

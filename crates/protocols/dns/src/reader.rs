@@ -30,6 +30,7 @@ use super::{
     hosts::{ADDRESSES_MAX, Hosts, NAMES_OF_SERVICE_MAX},
     instance_filter::{InstanceFilter, ServiceDigests, is_live, may_contain},
     name::{self, Domain, Subject},
+    provenance::{Path, Provenance},
     records::{Omitted, Records, asks_for},
 };
 
@@ -64,8 +65,8 @@ pub(crate) struct Endpoint {
 pub(crate) struct Member {
     /// The host at which clients reach it.
     pub(crate) host: Address,
-    peer_port: u16,
-    is_alive: bool,
+    pub(crate) peer_port: u16,
+    pub(crate) is_alive: bool,
 }
 
 /// A prepared query for one name.
@@ -87,6 +88,10 @@ pub(crate) struct Reader<'a> {
     budget: Option<usize>,
     /// The host names in our domains, each with the addresses and the other host names that it leads to.
     aliases: BTreeMap<String, Vec<Address>>,
+    /// The service of each of these names, and for each target the host that leads to the target.
+    alias_steps: BTreeMap<String, (Option<ServiceDigests>, Vec<Address>)>,
+    /// The service of the requested name.
+    service: Option<ServiceDigests>,
     /// Whether the answer depends on the instances of a service, and not only on its existence.
     pub(crate) needs_instances: bool,
     /// Whether an endpoint is omitted if its host has only other ports left.
@@ -192,6 +197,8 @@ impl<'a> Reader<'a> {
             datacenter,
             budget: Some(budget),
             aliases: BTreeMap::new(),
+            alias_steps: BTreeMap::new(),
+            service: None,
             needs_instances: true,
             needs_ports: false,
             ttl: None,
@@ -210,7 +217,8 @@ impl<'a> Reader<'a> {
 
     /// The endpoints of a name; none if it does not exist. Follows their host names in our domains.
     pub(crate) fn read(&mut self, domain: Domain, subject: &Subject) -> Option<Vec<Endpoint>> {
-        let mut endpoints = self.read_at(0, domain, subject)?;
+        let (mut endpoints, service) = self.read_at(0, domain, subject)?;
+        self.service = service;
         // Endpoints with the weight 0 must not take the place of omitted endpoints.
         if self.omitted.iter().any(|it| it.weight > 0) && endpoints.iter().all(|it| it.weight == 0) {
             endpoints.clear();
@@ -270,7 +278,46 @@ impl<'a> Reader<'a> {
         targets.map_or(std::slice::from_ref(host), Vec::as_slice)
     }
 
-    fn read_at(&mut self, depth: usize, domain: Domain, subject: &Subject) -> Option<Vec<Endpoint>> {
+    /// None unless the requested name stands for a service.
+    pub(crate) fn provenance(&self, endpoints: &[Endpoint], hosts: &Hosts) -> Option<Provenance> {
+        let named: BTreeSet<_> = endpoints
+            .iter()
+            .map(|it| &it.host)
+            .filter(|it| it.ip().is_none())
+            .collect();
+        let targets = named
+            .into_iter()
+            .flat_map(|host| self.targets(host).iter().map(move |target| (host, target)));
+        let paths = targets.flat_map(|(host, target)| {
+            let path = self.path(host, target);
+            self.addresses(target, hosts)
+                .into_iter()
+                .map(move |address| (address, path.clone()))
+        });
+        Some(Provenance::new(self.service?, paths))
+    }
+
+    /// The filter entries from a host of the requested service to one of its targets.
+    fn path(&self, host: &Address, target: &Address) -> Path {
+        let steps = std::iter::successors(Some((self.service, host)), |(_, host)| {
+            let (service, next) = self.alias_steps.get(host.host()?)?;
+            Some((
+                *service,
+                next.get(self.targets(host).iter().position(|it| it == target)?)?,
+            ))
+        });
+        steps
+            .take(DEPTH_MAX + 1)
+            .filter_map(|(service, host)| Some(service?.endpoint(host, 0)[0]))
+            .collect()
+    }
+
+    fn read_at(
+        &mut self,
+        depth: usize,
+        domain: Domain,
+        subject: &Subject,
+    ) -> Option<(Vec<Endpoint>, Option<ServiceDigests>)> {
         let endpoints = match subject {
             Subject::Service { selections, origin, .. } => {
                 (selections.iter()).find_map(|selection| self.service(domain, selection, origin.as_ref()))?
@@ -296,10 +343,21 @@ impl<'a> Reader<'a> {
                 return None;
             }
         };
+        let found = self
+            .sources
+            .services
+            .last()
+            .filter(|_| matches!(subject, Subject::Service { .. } | Subject::Query { .. }));
+        let service = found.map(|(namespace, service, _)| {
+            ServiceDigests::of(&ServiceKey {
+                namespace: namespace.clone(),
+                service: service.clone(),
+            })
+        });
         for host in endpoints.iter().filter_map(|endpoint| endpoint.host.host()) {
             self.follow(depth, host);
         }
-        Some(endpoints)
+        Some((endpoints, service))
     }
 
     /// Resolves a host name in our domains. The resolver of the member may not know them.
@@ -311,17 +369,20 @@ impl<'a> Reader<'a> {
         // A cycle ends at this entry.
         self.aliases.insert(host.to_owned(), Vec::new());
         if depth < DEPTH_MAX
-            && let Some(endpoints) = self.read_at(depth + 1, domain, &subject)
+            && let Some((endpoints, service)) = self.read_at(depth + 1, domain, &subject)
         {
-            let targets = used_hosts(&endpoints).into_iter().flat_map(|host| self.targets(host));
-            let targets: Vec<Address> = targets.take(ADDRESSES_MAX).cloned().collect();
+            let targets = used_hosts(&endpoints)
+                .into_iter()
+                .flat_map(|host| self.targets(host).iter().map(|target| (host.clone(), target.clone())));
+            let (steps, targets): (Vec<_>, Vec<_>) = targets.take(ADDRESSES_MAX).unzip();
             if self.spend(targets.len()).is_some() {
                 self.aliases.insert(host.to_owned(), targets);
+                self.alias_steps.insert(host.to_owned(), (service, steps));
             }
         }
     }
 
-    /// Whether the majority has removed a selected endpoint, as its instance has registered it.
+    /// Whether the majority has removed a selected endpoint.
     fn omits(&mut self, instance: &ResolvedInstance, endpoint: &Endpoint) -> bool {
         let port = if self.needs_ports { endpoint.port } else { 0 };
         let digests = || ServiceDigests::of(&instance.key().service_key()).endpoint(&endpoint.host, port);
@@ -465,10 +526,8 @@ impl<'a> Reader<'a> {
         let weight = instance.exact_weights().at(worst_of([instance.health(), node_health]));
         let node_address = node_address.filter(|_| attributes.is_some_and(|it| it.uses_node_address));
         let (address, port) = discovery::address_and_port(&instance.instance);
-        if self.omits(instance, &Endpoint::new(address, port, weight)) {
-            return None;
-        }
         Some(Endpoint::new(node_address.as_ref().unwrap_or(address), port, weight))
+            .filter(|it| !self.omits(instance, it))
     }
 
     fn member_endpoints(&mut self) -> Vec<Endpoint> {

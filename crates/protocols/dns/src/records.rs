@@ -17,6 +17,7 @@ use rand::{Rng, seq::SliceRandom as _};
 
 use super::{
     name::{self, Domain},
+    provenance::Provenance,
     reader::{Endpoint, used_hosts},
 };
 
@@ -57,6 +58,7 @@ pub(crate) enum Omitted {
 pub(crate) struct Records {
     /// The service that the name stands for.
     pub(crate) service: Option<ServiceKey>,
+    pub(crate) provenance: Option<Provenance>,
     pub(crate) omitted: Omitted,
     /// False if the records follow from the name alone, or from the list of members.
     pub(crate) is_from_catalog: bool,
@@ -213,7 +215,10 @@ impl Records {
 
     /// The approximate memory in bytes.
     pub(crate) fn memory(&self) -> usize {
-        self.encoded_len() + size_of_val(&*self.answers) + size_of_val(&*self.targets)
+        self.encoded_len()
+            + size_of_val(&*self.answers)
+            + size_of_val(&*self.targets)
+            + self.provenance.as_ref().map_or(0, Provenance::memory)
     }
 
     /// The approximate length of all records in a response.
@@ -410,7 +415,7 @@ mod tests {
                 .respond(&answer, 0);
             let own = Message::from_vec(&request.respond(&answer, 0)).unwrap();
             for draw in 0..3 {
-                let adopted = Message::from_vec(&request.adopt(&forwarded, draw).unwrap()).unwrap();
+                let adopted = Message::from_vec(&request.adopt(&forwarded, draw).unwrap().0).unwrap();
                 assert_eq!(adopted.answers[0], own.answers[(draw + 1) % count]);
                 assert_eq!(
                     (answers(&adopted), &adopted.additionals),

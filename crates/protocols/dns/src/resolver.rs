@@ -26,17 +26,15 @@ use tokio::{sync::OwnedMutexGuard, time::Instant};
 use super::{
     Parts, TimesToLive,
     directory::{Directory, NodeName},
-    forwarder::{Forwarder, Wanted},
+    forwarder::{Forwarder, Room, Wait, Wanted},
     hosts::Hosts,
     labels::{Labels, ReadKind},
     message::{Answer, Request},
     name::{self, Domain, Subject, reverse_address},
-    overload::{Overload, Permits},
-    pauses::Pauses,
+    overload::{Admission, Contender, Overload},
     read_queues::{ReadQueues, has_backlog},
     reader::{self, Endpoint, LONG_BUDGET, Reader, ResolvedQuery, SHORT_BUDGET, Sources},
     records::{self, Omitted, Records},
-    server::Place,
     templates::Templates,
 };
 
@@ -90,13 +88,14 @@ pub(crate) struct Resolver {
     hosts: Hosts,
     directory: Directory,
     pub(crate) overload: Overload,
-    pub(crate) pauses: Pauses,
+    /// Whether records need their provenance.
+    pub(crate) serves_peers: bool,
     /// By caller, services, and kind. Compilations of templates wait without services.
     reads: ReadQueues<(CallerKey, Vec<ServiceKey>, ReadKind)>,
     /// With the time from which they are read again.
     labels: ResponseCache<Vec<ServiceKey>, Instant, Arc<Labels>>,
     templates: Templates,
-    forwarder: Arc<Forwarder>,
+    pub(crate) forwarder: Arc<Forwarder>,
 }
 
 /// The conditions under which cached records are the answer.
@@ -131,14 +130,13 @@ type Found = Option<Arc<Records>>;
 
 impl Resolver {
     pub(crate) fn new(mut parts: Parts, hosts: Hosts) -> Self {
-        let pauses = Pauses::default();
         Self {
             overload: Overload::new(&parts.gateway),
             reads: ReadQueues::new(),
             labels: ResponseCache::new(LABELS_LEN_MAX),
             templates: Templates::new(),
-            forwarder: Arc::new(Forwarder::new(&parts, pauses.clone())),
-            pauses,
+            forwarder: Arc::new(Forwarder::new(&parts)),
+            serves_peers: false,
             gateway: parts.gateway,
             ttl: parts.ttl,
             datacenter: parts.datacenter,
@@ -163,7 +161,8 @@ impl Resolver {
         self: &Arc<Self>,
         request: &Request<'_>,
         source: SocketAddr,
-        place: Place,
+        admission: Admission,
+        tcp_wait: Option<Wait>,
     ) -> Option<Vec<u8>> {
         let (arrived_at, connection) = (Instant::now(), ClientConnection::from(source));
         let operation = reverse_address(request.query.name()).map_or(QUERY, |_| REVERSE_QUERY);
@@ -173,30 +172,32 @@ impl Resolver {
             Ok(call) => call,
             Err(error) => return Some(failed(error)),
         };
-        let sort = || {
-            // Filling in a template costs too much outside the turns of the caller.
-            let wanted = Wanted::of(request.query.name(), &self.datacenter);
+        let sort = |query: Contender| {
+            let mut wanted = Wanted::of(request.query.name(), &self.datacenter);
+            if query.pattern.is_exact {
+                wanted = wanted.with_selection(call.registry(), &self.templates);
+            }
             let groups = self
                 .forwarder
                 .groups_of_name(&call, &wanted, |key| self.overload.team_of(call.registry(), key));
-            self.overload
-                .admit(call.caller(), place, arrived_at, groups.is_unknown, |limit| {
-                    self.forwarder.acquire(limit, call.registry(), groups)
-                })
+            self.overload.admit(query, arrived_at, groups, |limit| {
+                self.forwarder.acquire(limit, call.registry(), groups)
+            })
         };
-        let permits = if place.is_contended() {
-            sort()?
-        } else {
-            Permits::default()
+        let permits = match admission {
+            Admission::Granted(permits) => permits,
+            Admission::Unsorted(query) => sort(query)?,
         };
+        let queue = permits.queue;
         let handler = async {
             let _reserved = self.overload.begin_first_turn(call.caller(), arrived_at, permits);
-            if self.forwarder.is_needed(call.registry()) || self.pauses.is_recovering(&**call.registry().clock()) {
-                return Box::pin(self.newest_response(&call, request, source, place.wait())).await;
+            if self.forwarder.is_needed(call.registry()) {
+                let wait = tcp_wait.unwrap_or_else(|| Wait::begin(Room::Ample));
+                return Box::pin(self.newest_response(&call, request, source, wait)).await;
             }
             Ok(request.respond(&self.answer(&call, request).await?, self.draw()))
         };
-        Some(call.run(handler).await.unwrap_or_else(failed))
+        Some(call.run_in_queue(queue, handler).await.unwrap_or_else(failed))
     }
 
     /// Answers from the state of this member.
@@ -518,6 +519,9 @@ impl Resolver {
         }
         (records.service, records.is_from_catalog) = (services.first().cloned(), true);
         records.omitted = reader.omitted(kind, &records);
+        if self.serves_peers {
+            records.provenance = reader.provenance(endpoints, &self.hosts);
+        }
         let is_versioned = is_service && names.is_empty() && records.omitted == Omitted::Nothing;
         let (records, sources) = (Arc::new(records), reader.sources);
         let memory = records.memory() + sources.memory() + 2 * key.len();

@@ -10,18 +10,18 @@ use futures::{FutureExt as _, StreamExt as _, future::ready, stream::BoxStream};
 
 use super::{
     Dns,
-    forwarder::{Room, Wait},
+    forwarder::Wait,
     message::{Rejected, Request, Transport},
-    overload::RESERVED_QUERIES,
+    overload::{Admission, Permits, RESERVED_QUERIES},
 };
 
 /// Queries over UDP that are answered at the same time. Each address has a share.
 pub(crate) const CONCURRENT_QUERIES: usize = 2_048;
 
 /// The limits under which a query runs.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 pub(crate) enum Place {
-    Udp { has_share: bool, is_delayed: bool },
+    Udp(Admission),
     Tcp(Wait),
 }
 
@@ -45,12 +45,13 @@ pub fn answer_datagrams<'a>(dns: &'a Dns, queries: BoxStream<'a, Datagram>) -> B
     let responses = queries.map(move |query| {
         let backlog = Arc::clone(&backlog);
         async move {
-            let (place, _share) = dns
-                .0
-                .overload
-                .enter(query.client.ip().into(), Arc::strong_count(&backlog))?;
+            let pattern = || dns.0.forwarder.pattern_of(&query.bytes);
+            let (admission, _share) =
+                dns.0
+                    .overload
+                    .enter(query.client.ip().into(), Arc::strong_count(&backlog), pattern)?;
             drop(backlog);
-            let bytes = dns.respond(&query.bytes, query.client, place).await?;
+            let bytes = dns.respond(&query.bytes, query.client, Place::Udp(admission)).await?;
             Some(Datagram { bytes, ..query })
         }
     });
@@ -60,45 +61,22 @@ pub fn answer_datagrams<'a>(dns: &'a Dns, queries: BoxStream<'a, Datagram>) -> B
         .boxed()
 }
 
-// === impl Place ===
-
-impl Place {
-    pub(crate) fn has_share(self) -> bool {
-        !matches!(self, Self::Udp { has_share: false, .. })
-    }
-
-    pub(crate) fn is_delayed(self) -> bool {
-        matches!(self, Self::Udp { is_delayed: true, .. })
-    }
-
-    /// Whether the name of the query decides if the query runs.
-    pub(crate) fn is_contended(self) -> bool {
-        self.is_delayed() || !self.has_share()
-    }
-
-    fn transport(self) -> Transport {
-        match self {
-            Self::Udp { .. } => Transport::Udp,
-            Self::Tcp(_) => Transport::Tcp,
-        }
-    }
-
-    pub(crate) fn wait(self) -> Wait {
-        match self {
-            Self::Udp { .. } => Wait::begin(Room::Ample),
-            Self::Tcp(wait) => wait,
-        }
-    }
-}
-
 // === impl Dns ===
 
 impl Dns {
     /// The response to a message; none if it is not answered.
     pub(crate) async fn respond(&self, message: &[u8], source: SocketAddr, place: Place) -> Option<Vec<u8>> {
         let responding = async {
-            match Request::parse(message, place.transport()) {
-                Ok(request) => self.0.respond(&request, source, place).await,
+            let held_for = self.0.forwarder.pauses.hold(&*self.1).await;
+            let (transport, admission, wait) = match place {
+                Place::Udp(admission) => (Transport::Udp, admission, None),
+                Place::Tcp(mut wait) => {
+                    wait.deadline += held_for;
+                    (Transport::Tcp, Admission::Granted(Permits::default()), Some(wait))
+                }
+            };
+            match Request::parse(message, transport) {
+                Ok(request) => self.0.respond(&request, source, admission, wait).await,
                 Err(Rejected::Response(response)) => Some(response),
                 Err(Rejected::Silence) => None,
             }

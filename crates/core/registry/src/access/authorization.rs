@@ -317,6 +317,9 @@ impl CallerRegistry {
     }
 
     fn note_refusals(&self, needs: &Needs, refusal: &Refusal, count: u64) {
+        if self.caller.source().is_member_task() {
+            return;
+        }
         let now = self.shared.clock.now();
         self.shared
             .refused_callers

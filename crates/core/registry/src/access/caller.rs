@@ -58,6 +58,13 @@ pub struct RequestSource {
     pub label: Option<CallerLabel>,
 }
 
+impl RequestSource {
+    /// Whether a task of a member is the source. For the limits, such a task has port 0 of an address in 0.0.0.0/16.
+    pub(crate) fn is_member_task(&self) -> bool {
+        matches!(self.address, Some(SocketAddr::V4(it)) if it.port() == 0 && it.ip().octets().starts_with(&[0, 0]))
+    }
+}
+
 /// Describes a client in the lists of the callers of services.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CallerLabel {

@@ -17,6 +17,7 @@ use crate::{
     labels::wanted_labels,
     name::Subject,
     name_list::{self, ListedName, NAMES_MAX},
+    name_pattern::NamePattern,
 };
 
 /// The longest time for which a list counts as current. The state of a ready member may be as old.
@@ -73,6 +74,11 @@ impl ExistingNames {
             Wanted::Query(None, name) => state.query(name, ListedName::Template),
             Wanted::Name(_) => None,
         }
+    }
+
+    pub(super) fn pattern_of(&self, message: &[u8], datacenter: &str) -> NamePattern {
+        let hashes = &self.state().hashes;
+        NamePattern::of(message, datacenter, |hash| hashes.contains(&hash)).unwrap_or_default()
     }
 
     pub(super) fn is_current(&self) -> bool {

@@ -49,6 +49,8 @@ enum Class {
 pub(crate) struct Groups {
     /// The key and the weight of the subject, of its class, and of the address of the client.
     levels: [(u64, usize); 3],
+    /// The queue for the processor: that of the team, or else that of the subject.
+    pub(crate) queue: u64,
     pub(super) has_own_records: bool,
     /// Whether nothing shows that the name exists.
     pub(crate) is_unknown: bool,
@@ -166,9 +168,15 @@ impl Groups {
         ];
         Self {
             levels,
+            queue: hash((class, matches!(class, Class::Query | Class::Other).then_some(subject))),
             has_own_records: false,
             is_unknown: false,
         }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn of_team(team: u64) -> Self {
+        Self::of(CallerKey::Unknown, Class::Team(team), 0)
     }
 
     /// The smallest group first.
@@ -187,7 +195,7 @@ impl GroupLimit {
         })))
     }
 
-    pub(super) fn acquire(&self, groups: Groups) -> Option<Permit> {
+    pub(crate) fn acquire(&self, groups: Groups) -> Option<Permit> {
         let mut usage = self.usage();
         let used = |key| usage.by_group.get(&key).copied().unwrap_or_default();
         let [subject, class, (address, weight)] = groups.levels;

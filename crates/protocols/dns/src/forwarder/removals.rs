@@ -10,13 +10,13 @@ use std::{
 };
 
 use quorate_model::{ReadableServices, Revision};
-use quorate_registry::{CallerRegistry, DnsNames, ReadableCatalog};
+use quorate_registry::{DnsNames, ReadableCatalog};
 use tokio::time::Instant;
 
-use super::{TIMEOUT, WAIT_MAX};
+use super::WAIT_MAX;
 use crate::instance_filter::InstanceFilter;
 
-/// After this time without contact to a voter, the updates end, and the next filter replaces all filters.
+/// After this time without contact to a voter, the next filter replaces all filters.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
 /// Together, these filters show 99 % of the removals even among 100,000 entries.
@@ -37,19 +37,10 @@ struct State {
     readable: Option<ReadableServices>,
     /// The time of the last response.
     confirmed_at: Option<Instant>,
-    task: Option<Task>,
-}
-
-/// Identifies the task for the updates by its start.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct TaskId(Instant);
-
-#[derive(Debug)]
-struct Task {
-    id: TaskId,
-    last_contact: (CallerRegistry, Instant),
-    /// The latest end of the next request; none until the first request has ended.
-    due_at: Option<Instant>,
+    /// Whether this member has fallen behind or lost the contact, and has not received a filter since.
+    is_awaited: bool,
+    /// The first query that has waited for that filter.
+    awaited_since: Option<Instant>,
 }
 
 impl Removals {
@@ -65,37 +56,14 @@ impl Removals {
         newer.map(|(_, filter)| Arc::clone(filter)).collect()
     }
 
-    /// Returns an id if the caller has to start a task. A task that is overdue, or from before a pause, is replaced.
-    pub(super) fn note_contact(&self, registry: &CallerRegistry, pause_end: Option<Instant>) -> Option<TaskId> {
-        let (mut state, now) = (self.state(), Instant::now());
-        let (id, last_contact) = (TaskId(now), (registry.clone(), now));
-        if let Some(task) = state.task.as_mut().filter(|it| it.due_at.is_none_or(|at| now < at))
-            && pause_end.is_none_or(|end| end <= task.id.0)
-        {
-            task.last_contact = last_contact;
-            return None;
-        }
-        state.task = Some(Task {
-            id,
-            last_contact,
-            due_at: None,
-        });
-        Some(id)
+    pub(super) fn set_awaited(&self, is_awaited: bool) {
+        let mut state = self.state();
+        (state.is_awaited, state.awaited_since) = (is_awaited, None);
     }
 
     pub(super) fn expects_first_filter(&self) -> bool {
-        (self.state().task.as_ref()).is_some_and(|it| it.due_at.is_none() && it.id.0.elapsed() < WAIT_MAX)
-    }
-
-    /// The last caller, which has the current token; none if the task has to end.
-    pub(super) fn next_caller(&self, id: TaskId) -> Option<CallerRegistry> {
-        let task = &mut self.state().task;
-        let (registry, contact_at) = task.as_ref().filter(|it| it.id == id)?.last_contact.clone();
-        if registry.is_ready() || contact_at.elapsed() > IDLE_MAX {
-            *task = None;
-            return None;
-        }
-        Some(registry)
+        let mut state = self.state();
+        state.is_awaited && state.awaited_since.get_or_insert_with(Instant::now).elapsed() < WAIT_MAX
     }
 
     /// The checksum of the instances of which a further filter would show nothing new.
@@ -105,26 +73,15 @@ impl Removals {
         filters.iter().all(|it| it.checksum == oldest).then_some(oldest)
     }
 
-    /// Records the end of a request. The next request follows after `pause`.
-    pub(super) fn update(
-        &self,
-        id: TaskId,
-        response: Option<DnsNames>,
-        readable: Option<ReadableServices>,
-        pause: Duration,
-    ) {
-        let mut state = self.state();
-        let Some(task) = state.task.as_mut().filter(|it| it.id == id) else {
-            return;
-        };
-        task.due_at = Some(Instant::now() + pause + TIMEOUT + WAIT_MAX);
+    /// Records the response to a request for these services.
+    pub(super) fn update(&self, response: &DnsNames, readable: ReadableServices) {
+        let (mut state, readable) = (self.state(), Some(readable));
         // Old filters may lack instances that have long returned.
-        let is_outdated = state.confirmed_at.is_none_or(|at| at.elapsed() > IDLE_MAX);
-        if response.is_some() {
-            state.confirmed_at = Some(Instant::now());
-        }
-        let Some(filter) = response.and_then(|it| Some((it.revision, Arc::new(InstanceFilter::decode(&it.hashes)?))))
-        else {
+        let is_outdated = state
+            .confirmed_at
+            .replace(Instant::now())
+            .is_none_or(|at| at.elapsed() > IDLE_MAX);
+        let Some(filter) = InstanceFilter::decode(&response.hashes).map(|it| (response.revision, Arc::new(it))) else {
             return;
         };
         // Another voter may be some seconds behind the last voter.
@@ -148,5 +105,35 @@ impl Removals {
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn older_filters_stay_only_for_the_same_instances_or_beside_a_dense_filter() {
+        let (removals, dense, sparse) = (Removals::default(), 1, 8);
+        for (seconds, revision, checksum, probes, kept) in [
+            (0, 2, 1, sparse, &[2][..]),
+            (0, 3, 1, sparse, &[3, 2]),
+            (0, 1, 2, sparse, &[3, 2]),
+            (0, 4, 2, sparse, &[4]),
+            (30, 5, 3, dense, &[5, 4]),
+            (61, 6, 4, dense, &[6]),
+        ] {
+            tokio::time::advance(Duration::from_secs(seconds)).await;
+            let response = DnsNames {
+                hashes: vec![checksum, 0, probes, 0],
+                has_more: false,
+                revision: Revision::new(revision),
+            };
+            removals.update(&response, ReadableServices::All);
+            assert_eq!(
+                removals.state().filters.iter().map(|it| it.0.get()).collect::<Vec<_>>(),
+                kept
+            );
+        }
     }
 }

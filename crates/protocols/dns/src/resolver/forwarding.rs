@@ -1,56 +1,25 @@
 //! Both ends of a forwarded query: the member that is behind, and the voter that responds (ADR 58).
 
-use std::{
-    net::{Ipv4Addr, SocketAddr},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeSet, net::SocketAddr, sync::Arc};
 
 use hickory_proto::op::ResponseCode;
-use quorate_consul_mapping::discovery::MEMBERS_SERVICE;
 use quorate_gateway::{Call, ClientConnection, Credentials, Error, Reason};
-use quorate_model::{Consistency, Revision};
-use quorate_registry::{DnsQuery, DnsResponse, Registry, RequestSource};
-use tokio::time::{Instant, sleep};
+use quorate_model::Revision;
+use quorate_registry::{DnsQuery, DnsResponse};
+use tokio::time::Instant;
 
-use super::{QUERY, Resolver, SYNCHRONIZE, TIMEOUT, code};
+use super::{QUERY, Resolver, TIMEOUT, code};
 use crate::{
-    forwarder::{CHECK_INTERVAL, SHORT_LEN_MAX, Wait, Wanted},
+    encoded_answers::append_provenance,
+    forwarder::{SHORT_LEN_MAX, Wait, Wanted},
     hosts,
-    instance_filter::{ServiceDigests, finds_same_query, may_contain},
+    instance_filter::may_contain,
     message::{Answer, Request, Transport, has_answers},
-    name::{Subject, parse_labels},
-    pauses::PAUSE_MIN,
+    provenance::Provenance,
     records::Omitted,
 };
 
-/// The interval at which a member that is behind looks for a voter, and for a replaced DNS token.
-const LAG_INTERVAL: Duration = Duration::from_secs(1);
-
 impl Resolver {
-    /// Keeps the filters current without queries too: over a slow link, a filter takes longer than a client waits.
-    pub(crate) async fn observe_lag(self: Arc<Self>, registry: Registry) {
-        let connection = ClientConnection::from(SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)));
-        let credentials = Credentials::of_connection(&connection);
-        let anonymous = registry.on_behalf_of(registry.authenticate(None, RequestSource::default()));
-        let mut readiness = registry.readiness();
-        while readiness.wait_for(|is_ready| !is_ready).await.is_ok() {
-            if self.forwarder.peer(&anonymous).is_some()
-                && let Ok(call) = self.gateway.admit(SYNCHRONIZE, credentials, Some(TIMEOUT)).await
-            {
-                let filtering = async {
-                    // Without a valid token, the voter would only record refusals.
-                    if call.registry().catalog().is_ok() {
-                        self.forwarder.keep_filtering(call.registry());
-                    }
-                    Ok(())
-                };
-                let _retried_anyway: Result<(), Error> = call.run(filtering).await;
-            }
-            sleep(LAG_INTERVAL).await;
-        }
-    }
-
     /// The response of this member or of another member, whichever is newer.
     pub(super) async fn newest_response(
         self: &Arc<Self>,
@@ -59,12 +28,6 @@ impl Resolver {
         source: SocketAddr,
         mut wait: Wait,
     ) -> Result<Vec<u8>, Error> {
-        // For clients, this only prolongs the pause.
-        while self.pauses.is_recovering(&**call.registry().clock()) && !self.has_contact(call).await {
-            sleep(CHECK_INTERVAL).await;
-            wait.deadline += CHECK_INTERVAL;
-            call.next_step();
-        }
         let (registry, removals) = (call.registry(), &self.forwarder.removals);
         let (first_version, started) = ((registry.revision(), removals.generation()), Instant::now());
         let mut own = self.answer(call, request).await?;
@@ -86,10 +49,10 @@ impl Resolver {
             && let Some(newer) = exchange.newest()
             && newer.revision > revision
             && newer.fingerprint != fingerprint
-            && let Some(adopted) = request.adopt(&newer.message, self.draw())
+            && let Some((adopted, provenance)) = request.adopt(&newer.message, self.draw())
         {
             let is_old = exchange.is_old() && has_answers(&adopted);
-            let live = is_old.then(|| self.without_removed(call, request, &own, newer.revision, &adopted));
+            let live = is_old.then(|| self.without_removed(call, request, &provenance, newer.revision, &adopted));
             match live.flatten() {
                 None => return Ok(adopted),
                 Some(live) if has_answers(&live) => return Ok(live),
@@ -103,52 +66,33 @@ impl Resolver {
         Ok(request.respond(&own, self.draw()))
     }
 
-    /// Whether this member is current, or can ask a voter. Right after a pause, the readiness is outdated.
-    async fn has_contact(&self, call: &Call) -> bool {
-        let registry = call.registry();
-        if !registry.is_ready() {
-            return self.forwarder.peer(registry).is_some();
-        }
-        // A caller without a valid token gets no instances.
-        if registry.catalog().is_err() {
-            return true;
-        }
-        let read = registry.read_catalog(Consistency::Stale, call.time_left()).await;
-        let staleness = read.ok().and_then(|read| read.header.staleness);
-        staleness.is_some_and(|time| time < PAUSE_MIN)
-    }
-
-    /// A forwarded response without the instances that were removed after its revision; none if no filter can tell.
+    /// A forwarded response without the instances that were removed after its revision; none if it is about no service.
     fn without_removed(
         &self,
         call: &Call,
         request: &Request<'_>,
-        own: &Answer,
+        provenance: &[u8],
         revision: Revision,
         response: &[u8],
     ) -> Option<Vec<u8>> {
-        let catalog = call.registry().catalog().ok()?;
+        let (provenance, catalog) = (Provenance::decode(provenance)?, call.registry().catalog().ok()?);
         let filters = self.forwarder.removals.filters_after(revision, &catalog);
-        let (_, subject) = parse_labels(request.query.name(), &self.datacenter)?;
-        if let Subject::Query { name, .. } = &subject
-            && !finds_same_query(&filters, name, catalog.all_queries().find(name)?)
-        {
-            return None;
-        }
-        let key = if let Subject::Service { selections, .. } = &subject
-            && let [only] = &selections[..]
-        {
-            only.key()
-        } else {
-            own.records.as_ref()?.service.clone()?
-        };
-        let service = ServiceDigests::of(&key);
-        if key.service.as_str().eq_ignore_ascii_case(MEMBERS_SERVICE) || may_contain(&filters, &[service.indirect()]) {
-            return None;
-        }
-        request.retain_answers(response, |ip, port| {
-            may_contain(&filters, &service.endpoint(&ip.into(), port))
+        request.retain_answers(response, |host, port| {
+            provenance.is_live(host, port, |entries| may_contain(&filters, entries))
         })
+    }
+
+    fn message_for_peer(&self, request: &Request<'_>, answer: &Answer) -> Vec<u8> {
+        let mut message = request.respond(answer, self.draw());
+        if let Some(provenance) = answer.records.as_ref().and_then(|it| it.provenance.as_ref()) {
+            let mut addresses = BTreeSet::new();
+            request.retain_answers(&message, |host, _| {
+                addresses.extend(host.ip());
+                false
+            });
+            append_provenance(&mut message, &provenance.encode(&addresses));
+        }
+        message
     }
 
     /// The response to a query that another member has forwarded; none if this member cannot answer now.
@@ -164,7 +108,8 @@ impl Resolver {
         let answer = call.run(self.answer(&call, &request)).await;
         let answer = answer.unwrap_or_else(|error| code(&error).into());
         let fingerprint = answer.fingerprint();
-        let message = (!query.known_fingerprints.contains(&fingerprint)).then(|| request.respond(&answer, self.draw()));
+        let message =
+            (!query.known_fingerprints.contains(&fingerprint)).then(|| self.message_for_peer(&request, &answer));
         let message = message.filter(|message| query.accepts_long || message.len() <= SHORT_LEN_MAX);
         (answer.code != ResponseCode::ServFail).then(|| DnsResponse {
             message: message.unwrap_or_default().into(),
