@@ -58,8 +58,8 @@ const UNKNOWN_WAITING_MAX: usize = 64;
 /// The queries that wait although their [`Room`] is scarce: a fifth of the lowest limit of TCP connections.
 pub(crate) const SCARCE_WAITING_MAX: usize = 32;
 
-/// A short response fits into one packet: the usual 1,232 bytes, and the provenance of registered addresses.
-pub(crate) const SHORT_LEN_MAX: usize = 1_280;
+/// A short response fits into one packet, and its provenance into two further packets.
+pub(crate) const SHORT_LEN_MAX: usize = 1_232;
 
 /// The slots for queries with short responses. Most responses only confirm a fingerprint, in about 100 bytes.
 const SHORT_SLOTS: usize = 256;
@@ -102,6 +102,11 @@ impl Wait {
     pub(crate) fn begin(room: Room) -> Self {
         let deadline = Instant::now() + WAIT_MAX;
         Self { deadline, room }
+    }
+
+    pub(crate) fn prolonged(mut self, time: Duration) -> Self {
+        self.deadline += time;
+        self
     }
 }
 

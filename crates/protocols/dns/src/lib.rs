@@ -29,7 +29,6 @@ mod templates;
 use std::sync::Arc;
 
 use quorate_gateway::Gateway;
-use quorate_model::Clock;
 use quorate_registry::{Registry, TaskPolicy, Tasks};
 use rand::rngs::StdRng;
 
@@ -71,7 +70,7 @@ pub struct Parts {
 
 /// Answers DNS queries. Cheap to clone.
 #[derive(Debug, Clone)]
-pub struct Dns(Arc<Resolver>, Arc<dyn Clock>);
+pub struct Dns(Arc<Resolver>);
 
 // === impl Dns ===
 
@@ -87,6 +86,6 @@ impl Dns {
             registry.clone(),
         );
         tasks.spawn("dns-filters", TaskPolicy::Expendable, filters.run());
-        Self(resolver, Arc::clone(registry.clock()))
+        Self(resolver)
     }
 }

@@ -2,18 +2,16 @@
 //!
 //! The invented names of a flood have few patterns, such as `*.web.service.consul`, and an existing name has its own.
 
-use hickory_proto::{rr::Name, serialize::binary::BinDecodable as _};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use quorate_registry::domain_name::Selection;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::{
-    message::HEADER_LEN,
-    name::{NAME_LEN_MAX, reverse_address},
-    name_list::ListedName,
-};
+use super::{message::HEADER_LEN, name::NAME_LEN_MAX, name_list::ListedName};
 
 /// The words that have a meaning in any catalog.
-const KEYWORDS: [&str; 14] = [
-    "", "addr", "consul", "node", "ns", "origin", "query", "quorate", "service", "tag", "tcp", "udp", "version", "zone",
+const KEYWORDS: [&str; 13] = [
+    "addr", "consul", "node", "ns", "origin", "query", "quorate", "service", "tag", "tcp", "udp", "version", "zone",
 ];
 
 /// Only the last words of a name count, so that a long name costs little more than its reception.
@@ -25,6 +23,8 @@ pub(crate) struct NamePattern {
     hash: u64,
     /// Whether the pattern has no wildcard, and so stands for one name.
     pub(crate) is_exact: bool,
+    /// Whether the lists have that name. Clients can invent any number of other exact patterns.
+    pub(crate) is_listed: bool,
 }
 
 fn is_separator(byte: u8) -> bool {
@@ -52,11 +52,54 @@ fn read_name<'a>(encoded: &[u8], buffer: &'a mut [u8; NAME_LEN_MAX]) -> Option<&
     while let len @ 1.. = *encoded.get(at)? {
         let end = at + usize::from(len);
         *buffer.get_mut(end)? = b'.';
-        buffer[at..end].copy_from_slice(encoded.get(at + 1..=end)?);
+        buffer[at..end].copy_from_slice(encoded.get(at + 1..=end).filter(|label| !label.contains(&b'.'))?);
         at = end + 1;
     }
     buffer[..at].make_ascii_lowercase();
     Some(&buffer[..at])
+}
+
+fn reverse_address(name: &str) -> Option<IpAddr> {
+    if let Some(reversed) = name.strip_suffix(".in-addr.arpa.") {
+        return Some(reversed.parse::<Ipv4Addr>().ok()?.to_bits().to_le_bytes().into());
+    }
+    let (labels, _) = name
+        .strip_suffix("ip6.arpa.")
+        .filter(|it| it.len() == 64)?
+        .as_bytes()
+        .as_chunks();
+    let bits = labels.iter().try_rfold(0, |bits, &[digit, dot]| {
+        Some(bits << 4 | u128::from(char::from(digit).to_digit(16).filter(|_| dot == b'.')?))
+    });
+    Some(Ipv6Addr::from_bits(bits?).into())
+}
+
+/// Whether a name in one of the usual forms exists. Unlike the parser, this tries at most two readings.
+fn is_plain_name(name: &[u8], datacenter: &str, exists: impl Fn(ListedName<'_>) -> bool) -> Option<bool> {
+    let name = str::from_utf8(name).ok()?;
+    let name = name
+        .strip_suffix(".consul.")
+        .or_else(|| name.strip_suffix(".quorate."))?;
+    let name = name
+        .strip_suffix(datacenter)
+        .and_then(|it| it.strip_suffix('.'))
+        .unwrap_or(name);
+    let (service, namespace) = match name.rsplit_once('.')? {
+        (query, "query") => return Some(exists(ListedName::Query(query))),
+        (node, "node") => return Some(exists(ListedName::Host(node))),
+        (service, "service") => (service, "default"),
+        (labels, "ns") => labels.rsplit_once(".service.")?,
+        _ => return None,
+    };
+    let service = service
+        .strip_prefix('_')
+        .and_then(|it| it.strip_suffix("._tcp"))
+        .unwrap_or(service);
+    if exists(ListedName::Service(namespace, service)) {
+        return Some(true);
+    }
+    let (tag, service) = service.split_once('.').filter(|_| namespace == "default")?;
+    Some(exists(ListedName::Label(&Selection::new(service)?.key(), tag)))
 }
 
 impl NamePattern {
@@ -65,10 +108,11 @@ impl NamePattern {
         let (encoded, mut buffer) = (message.get(HEADER_LEN..)?, [0; NAME_LEN_MAX]);
         let name = read_name(encoded, &mut buffer)?;
         if name.ends_with(b".arpa.") {
-            let host = ListedName::Host(&reverse_address(&Name::from_bytes(encoded).ok()?)?.to_string()).digest();
+            let host = ListedName::Host(&reverse_address(str::from_utf8(name).ok()?)?.to_string()).digest();
             return is_listed(host).then_some(Self {
                 hash: host.into(),
                 is_exact: true,
+                is_listed: true,
             });
         }
         let is_known = |word: &[u8]| {
@@ -82,14 +126,19 @@ impl NamePattern {
         let (mut hash, mut is_exact, mut follows_wildcard) = (0, true, false);
         let mut parts = name.split_inclusive(|byte| is_separator(*byte)).rev();
         for part in parts.by_ref().take(WORDS_MAX) {
-            if is_known(part.split_last()?.1) {
+            if part == b"_" || is_known(part.split_last()?.1) {
                 (hash, follows_wildcard) = (xxh3_64_with_seed(part, hash), false);
             } else if !follows_wildcard {
                 (hash, is_exact, follows_wildcard) = (xxh3_64_with_seed(&[], hash), false, true);
             }
         }
         is_exact &= parts.next().is_none();
-        Some(Self { hash, is_exact })
+        let is_listed = is_exact && is_plain_name(name, datacenter, |it| is_listed(it.digest())) == Some(true);
+        Some(Self {
+            hash,
+            is_exact,
+            is_listed,
+        })
     }
 }
 
@@ -108,7 +157,11 @@ pub(crate) mod tests {
     pub(crate) fn pattern(name: &str) -> NamePattern {
         let listed = [
             word_digests("Web-API geo-"),
-            vec![ListedName::Host("10.0.0.1").digest()],
+            vec![
+                ListedName::Host("10.0.0.1").digest(),
+                ListedName::Host("::1").digest(),
+                ListedName::Service("default", "web").digest(),
+            ],
         ]
         .concat();
         NamePattern::of(&message(name), "eu-1", |hash| listed.contains(&hash)).unwrap_or_default()
@@ -136,6 +189,26 @@ pub(crate) mod tests {
             assert!(!seen.contains(&pattern(one)), "{one}");
             seen.push(pattern(one));
         }
+    }
+
+    #[test]
+    fn other_combinations_of_known_words_are_not_listed() {
+        for name in [
+            "web.service.consul",
+            "_web._tcp.service.eu-1.consul",
+            &format!("1.{}ip6.arpa", "0.".repeat(31)),
+        ] {
+            assert!(pattern(name).is_listed, "{name}");
+        }
+        for name in [
+            "web-web.service.consul",
+            "api.web.service.consul",
+            "web.service.api.ns.quorate",
+        ] {
+            assert!(pattern(name).is_exact && !pattern(name).is_listed, "{name}");
+        }
+        let dot_in_label = [&[0; HEADER_LEN][..], b"\x0bweb.service\x06consul\0"].concat();
+        assert_eq!(NamePattern::of(&dot_in_label, "dc1", |_| true), None);
     }
 
     #[test]

@@ -37,9 +37,9 @@ const FEW_QUERIES: usize = 160;
 /// The queries of delayed addresses for unknown names that wait for their first turn. Further queries are dropped.
 const DELAYED_UNKNOWN_MAX: usize = 128;
 
-/// Sorting queries into groups happens outside the turns, and so may take only this fraction of the time for new
-/// patterns, and as much for cached patterns, which also stand for the names that no list has yet.
-const SORTING_DIVISOR: u32 = 4;
+/// Sorting queries into groups happens outside the turns, and so may take only this fraction of the time for each
+/// [`Budget`].
+const SORTING_DIVISOR: u32 = 5;
 
 /// The time whose fraction a burst may use in advance.
 const SORTING_ADVANCE: Duration = Duration::from_millis(100);
@@ -81,7 +81,16 @@ pub(crate) struct Contender {
     has_share: bool,
     is_delayed: bool,
     pub(crate) pattern: NamePattern,
-    is_cached: bool,
+    budget: Budget,
+}
+
+/// The kinds of patterns that have their own time for sorting.
+#[derive(Debug, Clone, Copy)]
+enum Budget {
+    /// Sorted again, because a wildcard also stands for the names that no list has yet.
+    Cached,
+    Listed,
+    Other,
 }
 
 #[derive(Debug)]
@@ -100,8 +109,8 @@ pub(crate) struct Overload {
 struct State {
     /// Few addresses can have more than [`FEW_QUERIES`].
     delayed_at: HashMap<CallerKey, Instant>,
-    /// For new and for cached patterns.
-    sorting_paid_at: [Instant; 2],
+    /// By [`Budget`].
+    sorting_paid_at: [Instant; 3],
 }
 
 impl Overload {
@@ -119,7 +128,7 @@ impl Overload {
             other_patterns: ResponseCache::new(PATTERNS_LEN_MAX),
             state: Mutex::new(State {
                 delayed_at: HashMap::new(),
-                sorting_paid_at: [Instant::now(); 2],
+                sorting_paid_at: [Instant::now(); 3],
             }),
         }
     }
@@ -151,9 +160,13 @@ impl Overload {
             has_share,
             is_delayed,
             pattern,
-            is_cached,
+            budget: match (is_cached, pattern.is_listed) {
+                (true, _) => Budget::Cached,
+                (false, true) => Budget::Listed,
+                (false, false) => Budget::Other,
+            },
         };
-        let debt = paid_at[usize::from(is_cached)].saturating_duration_since(now);
+        let debt = paid_at[contender.budget as usize].saturating_duration_since(now);
         let may_sort = if backlog <= BACKLOG_MAX {
             debt < SORTING_ADVANCE
         } else {
@@ -201,7 +214,7 @@ impl Overload {
         let permits = self.permits(query, groups, acquire);
         // A pause of the process must not count in full.
         let time = arrived_at.elapsed().min(SORTING_ADVANCE / SORTING_DIVISOR / 2);
-        let paid_at = &mut self.state().sorting_paid_at[usize::from(query.is_cached)];
+        let paid_at = &mut self.state().sorting_paid_at[query.budget as usize];
         *paid_at = arrived_at.max(*paid_at) + time * SORTING_DIVISOR;
         permits
     }
@@ -276,10 +289,14 @@ mod tests {
             .filter_map(|number| send(&format!("x{number}.api.service.consul"), 1, 0))
             .collect();
         assert!(flood.len() < CONCURRENT_QUERIES);
+        for number in 0..1_000 {
+            let words = format!("{number:b}").replace('0', "web-").replace('1', "api-");
+            assert!(send(&format!("{words}api.service.consul"), 1, 0).is_none());
+        }
         for backlog in [2 * BACKLOG_MAX, 0] {
             let (permits, _) = send("web.service.consul", 2, backlog).unwrap();
             assert!(flood.iter().all(|(it, _)| it.queue != permits.queue));
         }
-        assert!(sorted < 30, "{sorted} queries of 1 ms were sorted");
+        assert!(sorted < 50, "{sorted} queries of 1 ms were sorted");
     }
 }

@@ -4,21 +4,21 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::{IpAddr, Ipv6Addr},
+    net::IpAddr,
 };
 
 use quorate_model::Address;
 
 use super::instance_filter::ServiceDigests;
 
-/// Many host names may have the same address, which is omitted when this many of them are gone.
-const PATHS_PER_ADDRESS_MAX: usize = 4;
+/// Many host names may have the same address, which is omitted when a sample of this many names is gone.
+const PATHS_PER_ADDRESS_MAX: usize = 8;
 
-/// The paths of an answer: those of the addresses in the longest response, in less than 1 MiB.
-const PATHS_MAX: usize = 4_096;
+/// The paths that are read: more than a service has instances. An old response omits addresses without a path.
+const PATHS_MAX: usize = 16_384;
 
 /// The approximate memory of a path.
-const PATH_LEN: usize = 200;
+const PATH_LEN: usize = 160;
 
 /// The filter entries of the registered hosts that lead to an address, through names in our domains.
 pub(crate) type Path = Vec<u64>;
@@ -26,21 +26,22 @@ pub(crate) type Path = Vec<u64>;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Provenance {
     service: ServiceDigests,
-    /// The addresses that the service has through host names.
-    paths: BTreeMap<IpAddr, Vec<Path>>,
+    /// By the [`key`] of each address that the service has through host names.
+    paths: BTreeMap<[u8; 4], Vec<Path>>,
+}
+
+fn key(address: IpAddr) -> [u8; 4] {
+    let [a, b, c, d, ..] = ServiceDigests(0).endpoint(&address.into(), 0)[0].to_be_bytes();
+    [a, b, c, d]
 }
 
 impl Provenance {
     pub(crate) fn new(service: ServiceDigests, all: impl IntoIterator<Item = (IpAddr, Path)>) -> Self {
-        let (mut paths, mut count) = (BTreeMap::<IpAddr, Vec<Path>>::new(), 0);
-        for (address, path) in all {
-            let known = paths.entry(address.to_canonical()).or_default();
+        let mut paths = BTreeMap::<_, Vec<Path>>::new();
+        for (address, path) in all.into_iter().take(PATHS_MAX) {
+            let known = paths.entry(key(address)).or_default();
             if known.len() < PATHS_PER_ADDRESS_MAX {
                 known.push(path);
-                count += 1;
-            }
-            if count == PATHS_MAX {
-                break;
             }
         }
         Self { service, paths }
@@ -48,10 +49,7 @@ impl Provenance {
 
     /// Whether a record still leads to an instance. `are_live` searches the filters.
     pub(crate) fn is_live(&self, host: &Address, port: u16, are_live: impl Fn(&[u64]) -> bool) -> bool {
-        let paths = host
-            .ip()
-            .filter(|_| port == 0)
-            .and_then(|ip| self.paths.get(&ip.to_canonical()));
+        let paths = host.ip().filter(|_| port == 0).and_then(|ip| self.paths.get(&key(ip)));
         are_live(&self.service.endpoint(host, port)) || paths.into_iter().flatten().any(|path| are_live(path))
     }
 
@@ -59,16 +57,17 @@ impl Provenance {
         self.paths.values().map(|paths| paths.len() * PATH_LEN).sum()
     }
 
-    /// The service, and for each path of `addresses` that fits into a record: the address, a count, and the entries.
+    /// The service, and for each path of `addresses` that fits into a record: the key, a count, and the entries.
     pub(crate) fn encode(&self, addresses: &BTreeSet<IpAddr>) -> Vec<u8> {
         let mut bytes = self.service.0.to_be_bytes().to_vec();
-        for address in addresses {
-            for path in self.paths.get(&address.to_canonical()).into_iter().flatten() {
+        let known: Vec<_> = addresses
+            .iter()
+            .filter_map(|it| self.paths.get_key_value(&key(*it)))
+            .collect();
+        for rank in 0..PATHS_PER_ADDRESS_MAX {
+            for (key, path) in known.iter().filter_map(|(key, paths)| Some((*key, paths.get(rank)?))) {
                 let len = bytes.len();
-                bytes.extend(match address {
-                    IpAddr::V4(ip) => ip.to_ipv6_mapped().octets(),
-                    IpAddr::V6(ip) => ip.octets(),
-                });
+                bytes.extend(key);
                 bytes.push(u8::try_from(path.len()).expect("few host names lead to each other"));
                 bytes.extend(path.iter().flat_map(|entry| entry.to_be_bytes()));
                 if bytes.len() > u16::MAX.into() {
@@ -80,21 +79,34 @@ impl Provenance {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
-        let ((service, mut rest), mut paths) = (bytes.split_first_chunk()?, Vec::new());
+        let ((service, mut rest), mut paths) = (bytes.split_first_chunk()?, BTreeMap::<_, Vec<Path>>::new());
         while !rest.is_empty() {
-            let (&[address @ .., count], following) = rest.split_first_chunk::<17>()?;
+            let (&[key @ .., count], following) = rest.split_first_chunk::<5>()?;
             let (entries, following) = following.split_at_checked(usize::from(count) * size_of::<u64>())?;
             let path = entries.as_chunks().0.iter().copied().map(u64::from_be_bytes);
-            paths.push((Ipv6Addr::from(address).into(), path.collect()));
+            paths.entry(key).or_default().push(path.collect());
             rest = following;
         }
-        Some(Self::new(ServiceDigests(u64::from_be_bytes(*service)), paths))
+        let service = ServiceDigests(u64::from_be_bytes(*service));
+        Some(Self { service, paths })
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_address_of_the_longest_response_keeps_a_path() {
+        let addresses: BTreeSet<IpAddr> = (0..4_000_u32).map(|number| number.to_be_bytes().into()).collect();
+        let paths = addresses.iter().flat_map(|address| vec![(*address, vec![1]); 4]);
+        let received = Provenance::decode(&Provenance::new(ServiceDigests(9), paths).encode(&addresses)).unwrap();
+        assert!(
+            addresses
+                .into_iter()
+                .all(|it| received.is_live(&it.into(), 0, |path| path == [1]))
+        );
+    }
 
     #[test]
     fn address_is_live_while_all_entries_of_one_path_are_live() {

@@ -88,8 +88,8 @@ pub(crate) struct Reader<'a> {
     budget: Option<usize>,
     /// The host names in our domains, each with the addresses and the other host names that it leads to.
     aliases: BTreeMap<String, Vec<Address>>,
-    /// The service of each of these names, and for each target the host that leads to the target.
-    alias_steps: BTreeMap<String, (Option<ServiceDigests>, Vec<Address>)>,
+    /// For each target of these names, the path to that target.
+    alias_paths: BTreeMap<String, Vec<Path>>,
     /// The service of the requested name.
     service: Option<ServiceDigests>,
     /// Whether the answer depends on the instances of a service, and not only on its existence.
@@ -197,7 +197,7 @@ impl<'a> Reader<'a> {
             datacenter,
             budget: Some(budget),
             aliases: BTreeMap::new(),
-            alias_steps: BTreeMap::new(),
+            alias_paths: BTreeMap::new(),
             service: None,
             needs_instances: true,
             needs_ports: false,
@@ -280,35 +280,40 @@ impl<'a> Reader<'a> {
 
     /// None unless the requested name stands for a service.
     pub(crate) fn provenance(&self, endpoints: &[Endpoint], hosts: &Hosts) -> Option<Provenance> {
-        let named: BTreeSet<_> = endpoints
-            .iter()
-            .map(|it| &it.host)
-            .filter(|it| it.ip().is_none())
-            .collect();
-        let targets = named
-            .into_iter()
-            .flat_map(|host| self.targets(host).iter().map(move |target| (host, target)));
-        let paths = targets.flat_map(|(host, target)| {
-            let path = self.path(host, target);
-            self.addresses(target, hosts)
+        let (service, named) = (
+            self.service?,
+            endpoints.iter().map(|it| &it.host).filter(|it| it.ip().is_none()),
+        );
+        // In the order of the hashes, because a deployment removes hosts in the order of their names.
+        let named: BTreeMap<_, _> = named.map(|host| (service.endpoint(host, 0), host)).collect();
+        let targets = named.into_values().flat_map(|host| self.paths(self.service, host));
+        let paths = targets.flat_map(|(target, path)| {
+            self.addresses(&target, hosts)
                 .into_iter()
                 .map(move |address| (address, path.clone()))
         });
-        Some(Provenance::new(self.service?, paths))
+        Some(Provenance::new(service, paths))
     }
 
-    /// The filter entries from a host of the requested service to one of its targets.
-    fn path(&self, host: &Address, target: &Address) -> Path {
-        let steps = std::iter::successors(Some((self.service, host)), |(_, host)| {
-            let (service, next) = self.alias_steps.get(host.host()?)?;
-            Some((
-                *service,
-                next.get(self.targets(host).iter().position(|it| it == target)?)?,
-            ))
-        });
-        steps
-            .take(DEPTH_MAX + 1)
-            .filter_map(|(service, host)| Some(service?.endpoint(host, 0)[0]))
+    /// The targets of a host of `service`, each with its path.
+    fn paths(&self, service: Option<ServiceDigests>, host: &Address) -> Vec<(Address, Path)> {
+        let first = service.map(|it| it.endpoint(host, 0)[0]);
+        let mut rests = host
+            .host()
+            .and_then(|name| self.alias_paths.get(name))
+            .into_iter()
+            .flatten();
+        let mut path = || {
+            first
+                .iter()
+                .chain(rests.next().into_iter().flatten())
+                .take(2 * DEPTH_MAX)
+                .copied()
+                .collect()
+        };
+        self.targets(host)
+            .iter()
+            .map(|target| (target.clone(), path()))
             .collect()
     }
 
@@ -373,11 +378,11 @@ impl<'a> Reader<'a> {
         {
             let targets = used_hosts(&endpoints)
                 .into_iter()
-                .flat_map(|host| self.targets(host).iter().map(|target| (host.clone(), target.clone())));
-            let (steps, targets): (Vec<_>, Vec<_>) = targets.take(ADDRESSES_MAX).unzip();
+                .flat_map(|host| self.paths(service, host));
+            let (targets, paths): (Vec<_>, Vec<_>) = targets.take(ADDRESSES_MAX).unzip();
             if self.spend(targets.len()).is_some() {
                 self.aliases.insert(host.to_owned(), targets);
-                self.alias_steps.insert(host.to_owned(), (service, steps));
+                self.alias_paths.insert(host.to_owned(), paths);
             }
         }
     }

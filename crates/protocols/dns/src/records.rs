@@ -116,12 +116,13 @@ impl Records {
         !all.is_empty()
     }
 
-    /// A hash of the complete records, which does not depend on their order.
+    /// A hash of the service and of the complete records, which does not depend on their order.
     pub(crate) fn fingerprint(&self) -> u64 {
-        *self.fingerprint.get_or_init(|| {
-            let answers = self.answers.iter().map(|(place, _)| &self.bytes[place.clone()]);
-            hash_all(answers) ^ hash_all(self.targets.iter().map(|target| &target.addresses))
-        })
+        hash_all(self.service.iter())
+            ^ *self.fingerprint.get_or_init(|| {
+                let answers = self.answers.iter().map(|(place, _)| &self.bytes[place.clone()]);
+                hash_all(answers) ^ hash_all(self.targets.iter().map(|target| &target.addresses))
+            })
     }
 
     /// Derives the fingerprint from the registered hosts, for which members may look up different addresses.

@@ -188,11 +188,19 @@ impl Resolver {
             Admission::Granted(permits) => permits,
             Admission::Unsorted(query) => sort(query)?,
         };
-        let queue = permits.queue;
+        let (queue, held_for) = (
+            permits.queue,
+            self.forwarder.pauses.hold(&**call.registry().clock()).await,
+        );
+        if !held_for.is_zero() {
+            call.next_step();
+        }
         let handler = async {
-            let _reserved = self.overload.begin_first_turn(call.caller(), arrived_at, permits);
+            let _reserved = self
+                .overload
+                .begin_first_turn(call.caller(), arrived_at + held_for, permits);
             if self.forwarder.is_needed(call.registry()) {
-                let wait = tcp_wait.unwrap_or_else(|| Wait::begin(Room::Ample));
+                let wait = tcp_wait.map_or_else(|| Wait::begin(Room::Ample), |it| it.prolonged(held_for));
                 return Box::pin(self.newest_response(&call, request, source, wait)).await;
             }
             Ok(request.respond(&self.answer(&call, request).await?, self.draw()))

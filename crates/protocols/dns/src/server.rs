@@ -67,13 +67,9 @@ impl Dns {
     /// The response to a message; none if it is not answered.
     pub(crate) async fn respond(&self, message: &[u8], source: SocketAddr, place: Place) -> Option<Vec<u8>> {
         let responding = async {
-            let held_for = self.0.forwarder.pauses.hold(&*self.1).await;
             let (transport, admission, wait) = match place {
                 Place::Udp(admission) => (Transport::Udp, admission, None),
-                Place::Tcp(mut wait) => {
-                    wait.deadline += held_for;
-                    (Transport::Tcp, Admission::Granted(Permits::default()), Some(wait))
-                }
+                Place::Tcp(wait) => (Transport::Tcp, Admission::Granted(Permits::default()), Some(wait)),
             };
             match Request::parse(message, transport) {
                 Ok(request) => self.0.respond(&request, source, admission, wait).await,

@@ -3,6 +3,7 @@
 
 use std::{
     net::{Ipv4Addr, SocketAddr},
+    pin::pin,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
@@ -15,7 +16,10 @@ use futures::{
 use quorate_gateway::{ClientConnection, Credentials, Error, Gateway};
 use quorate_model::MemberId;
 use quorate_registry::{CallerRegistry, MemberRole, Registry, RequestSource};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, timeout},
+};
 
 use super::{CHECK_INTERVAL, Forwarder, PAUSE_FACTOR, TIMEOUT};
 use crate::{instance_filter, pauses::PAUSE_MIN, resolver::SYNCHRONIZE};
@@ -25,6 +29,9 @@ const FILTER_PAUSE: Duration = Duration::from_millis(1_500);
 
 /// After a start or a pause, the time for an election, and for the link tests that find a voter for forwarded queries.
 const CONTACT_WAIT: Duration = Duration::from_millis(1_500);
+
+/// In that time, a voter that is not yet ready gets few requests.
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The voters that get the first request at a time: one voter may hang, and more filters would fill a slow link.
 const CONCURRENT_VOTERS: usize = 2;
@@ -99,13 +106,33 @@ impl FilterRequests {
         let _is_in_time = timeout(limit, waiting).await;
     }
 
-    /// Asks each voter twice, because its connection may not have survived the pause. Returns the pause of the link.
+    /// Returns the pause of the link.
     async fn request_first(&self) -> Duration {
-        let voters = self.other_voters();
-        let requests = stream::iter(voters.repeat(2)).map(|voter| self.request(voter));
-        let mut pauses = requests
-            .buffer_unordered(voters.len().clamp(1, CONCURRENT_VOTERS))
-            .filter_map(ready);
+        let (voters, started, pending) = (self.other_voters(), Instant::now(), &watch::Sender::new(Vec::new()));
+        // Twice, because a connection may not have survived the pause.
+        let in_turn = stream::iter(voters.repeat(2)).map(|voter| async move {
+            pending.send_modify(|it| it.push(voter));
+            let pause = self.request(voter).await;
+            pending.send_modify(|it| it.retain(|id| *id != voter));
+            pause
+        });
+        let in_turn = in_turn.buffer_unordered(voters.len().clamp(1, CONCURRENT_VOTERS));
+        // The link tests may find a voter while other voters hang, or after an election.
+        let found = async {
+            while started.elapsed() < CONTACT_WAIT || !pending.borrow().is_empty() {
+                sleep(RETRY_INTERVAL).await;
+                if let Some(peer) = self
+                    .forwarder
+                    .peer(&self.anonymous)
+                    .filter(|it| !pending.borrow().contains(it))
+                    && let Some(pause) = self.request(peer).await
+                {
+                    return Some(pause);
+                }
+            }
+            None
+        };
+        let mut pauses = pin!(stream::select(in_turn, stream::once(found)).filter_map(ready));
         timeout(TIMEOUT, pauses.next()).await.ok().flatten().unwrap_or_default()
     }
 

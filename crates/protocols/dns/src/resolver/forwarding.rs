@@ -82,8 +82,10 @@ impl Resolver {
         })
     }
 
-    fn message_for_peer(&self, request: &Request<'_>, answer: &Answer) -> Vec<u8> {
-        let mut message = request.respond(answer, self.draw());
+    /// None if the message is too long.
+    fn message_for_peer(&self, request: &Request<'_>, answer: &Answer, accepts_long: bool) -> Option<Vec<u8>> {
+        let mut message =
+            Some(request.respond(answer, self.draw())).filter(|it| accepts_long || it.len() <= SHORT_LEN_MAX)?;
         if let Some(provenance) = answer.records.as_ref().and_then(|it| it.provenance.as_ref()) {
             let mut addresses = BTreeSet::new();
             request.retain_answers(&message, |host, _| {
@@ -92,7 +94,7 @@ impl Resolver {
             });
             append_provenance(&mut message, &provenance.encode(&addresses));
         }
-        message
+        (accepts_long || message.len() <= 3 * SHORT_LEN_MAX).then_some(message)
     }
 
     /// The response to a query that another member has forwarded; none if this member cannot answer now.
@@ -108,11 +110,10 @@ impl Resolver {
         let answer = call.run(self.answer(&call, &request)).await;
         let answer = answer.unwrap_or_else(|error| code(&error).into());
         let fingerprint = answer.fingerprint();
-        let message =
-            (!query.known_fingerprints.contains(&fingerprint)).then(|| self.message_for_peer(&request, &answer));
-        let message = message.filter(|message| query.accepts_long || message.len() <= SHORT_LEN_MAX);
+        let message = (!query.known_fingerprints.contains(&fingerprint))
+            .then(|| self.message_for_peer(&request, &answer, query.accepts_long));
         (answer.code != ResponseCode::ServFail).then(|| DnsResponse {
-            message: message.unwrap_or_default().into(),
+            message: message.flatten().unwrap_or_default().into(),
             revision,
             fingerprint,
         })
