@@ -557,7 +557,13 @@ async fn last_filter_applies_to_forwarded_answers_with_host_names_and_addresses_
         dns.wait_for(name, &["10.0.0.2", "10.0.0.5", "10.0.1.3", "127.0.0.1"])
             .await;
     }
-    dns.wait_for("db.service.consul.", &["10.0.2.1", "10.0.2.2"]).await;
+    for node in ["n1", "n2"] {
+        register(&cluster, "hosted", node, &format!("{node}.node.consul"), 80, &[]).await;
+    }
+    let on_nodes = ["db.service.consul.", "hosted.service.consul."];
+    for name in on_nodes {
+        dns.wait_for(name, &["10.0.2.1", "10.0.2.2"]).await;
+    }
     let services = query(names[0], RecordType::SRV);
     assert_eq!(dns.send(&services).await.answers.len(), 3);
 
@@ -571,7 +577,9 @@ async fn last_filter_applies_to_forwarded_answers_with_host_names_and_addresses_
     for name in names {
         assert_eq!(dns.ask(name, RecordType::A).await.1, ["10.0.0.2", "10.0.1.3"], "{name}");
     }
-    assert_eq!(dns.ask("db.service.consul.", RecordType::A).await.1, ["10.0.2.2"]);
+    for name in on_nodes {
+        assert_eq!(dns.ask(name, RecordType::A).await.1, ["10.0.2.2"], "{name}");
+    }
     let response = dns.send(&services).await;
     assert_eq!(
         answers(&response),

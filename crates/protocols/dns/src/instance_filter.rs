@@ -12,7 +12,10 @@ use quorate_model::{Address, AddressKind, ResolvedInstance, Revision, ServiceKey
 use quorate_registry::{DnsNameRange, DnsNames, ReadableCatalog, domain_name::Selection};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use super::{name, reader::Member};
+use super::{
+    name,
+    reader::{DEPTH_MAX, Member},
+};
 
 /// A request for the names after this revision asks for a filter.
 const LAST_REVISION: Revision = Revision::new(u64::MAX);
@@ -59,21 +62,35 @@ pub(crate) fn respond(catalog: &ReadableCatalog, members: &[Member], range: DnsN
     let mut digests = Vec::new();
     let node_address =
         |node: &str| discovery::node_address(&catalog.referenced_instance(&attributes::node_key(node).ok()?)?).cloned();
+    let mut add = |service: ServiceDigests, host: &Address, port| {
+        digests.extend(service.endpoint(host, port));
+        let follow = |host: &Address| {
+            let labels = host.host()?.strip_suffix(".consul")?;
+            // A request for a filter names no datacenter.
+            node_address(
+                labels
+                    .strip_suffix(".node")
+                    .or_else(|| labels.rsplit_once('.')?.0.strip_suffix(".node"))?,
+            )
+        };
+        let addresses = std::iter::successors(follow(host), follow).take(DEPTH_MAX);
+        digests.extend(addresses.flat_map(|it| ServiceDigests::NODES.endpoint(&it, 0)));
+    };
     let servers = ServiceDigests::of(&Selection::new(MEMBERS_SERVICE).expect("the name is valid").key());
     for member in members.iter().filter(|it| it.is_alive) {
         let address = node_address(&member.host.to_string());
-        digests.extend(servers.endpoint(address.as_ref().unwrap_or(&member.host), member.peer_port));
+        add(servers, address.as_ref().unwrap_or(&member.host), member.peer_port);
     }
     for key in catalog.all_services() {
         let service = ServiceDigests::of(key);
         for instance in catalog.instances(key).iter().filter(|it| is_live(it)) {
             for endpoint in instance.spec().endpoints() {
-                digests.extend(service.endpoint(&endpoint.address, endpoint.port.get()));
+                add(service, &endpoint.address, endpoint.port.get());
             }
             if Attributes::of(instance).is_some_and(|it| it.uses_node_address)
                 && let Some(address) = node_address(&ServiceId::of(instance).node)
             {
-                digests.extend(service.endpoint(&address, discovery::address_and_port(&instance.instance).1));
+                add(service, &address, discovery::address_and_port(&instance.instance).1);
             }
         }
     }
@@ -103,6 +120,9 @@ pub(crate) fn may_contain(filters: &[Arc<InstanceFilter>], digests: &[u64]) -> b
 // === impl ServiceDigests ===
 
 impl ServiceDigests {
+    /// For the addresses of the nodes whose names are the hosts of instances.
+    pub(crate) const NODES: Self = Self(1);
+
     /// The letter case has no effect.
     pub(crate) fn of(key: &ServiceKey) -> Self {
         Self(xxh3_64(

@@ -44,10 +44,15 @@ const SORTING_DIVISOR: u32 = 5;
 /// The time whose fraction a burst may use in advance.
 const SORTING_ADVANCE: Duration = Duration::from_millis(100);
 
-/// With more received queries that have not begun, the socket may overflow. Then only new patterns are sorted, with
-/// a shorter advance.
+/// With more received queries that have not begun, the socket may overflow for all addresses, and counts as congested.
 const BACKLOG_MAX: usize = 384;
-const BACKLOG_ADVANCE: Duration = Duration::from_millis(20);
+const CONGESTED_FOR: Duration = Duration::from_millis(100);
+
+/// Replaces [`SORTING_DIVISOR`] during a congestion, for the patterns of invented names.
+const CONGESTED_DIVISOR: u32 = 50;
+
+/// The fraction of the time for finding patterns during a congestion. Further queries without a share are dropped.
+const MATCHING_DIVISOR: u32 = 4;
 
 /// Each cache of groups has about 30,000 patterns.
 const PATTERNS_LEN_MAX: usize = 16 << 20;
@@ -82,6 +87,7 @@ pub(crate) struct Contender {
     is_delayed: bool,
     pub(crate) pattern: NamePattern,
     budget: Budget,
+    is_congested: bool,
 }
 
 /// The kinds of patterns that have their own time for sorting.
@@ -111,6 +117,13 @@ struct State {
     delayed_at: HashMap<CallerKey, Instant>,
     /// By [`Budget`].
     sorting_paid_at: [Instant; 3],
+    matching_paid_at: Instant,
+    congested_until: Instant,
+}
+
+/// Charges the time since `started`. A pause of the process does not count in full.
+fn charge(paid_at: &mut Instant, started: Instant, divisor: u32) {
+    *paid_at = started.max(*paid_at) + (started.elapsed() * divisor).min(SORTING_ADVANCE / 2);
 }
 
 impl Overload {
@@ -129,6 +142,8 @@ impl Overload {
             state: Mutex::new(State {
                 delayed_at: HashMap::new(),
                 sorting_paid_at: [Instant::now(); 3],
+                matching_paid_at: Instant::now(),
+                congested_until: Instant::now(),
             }),
         }
     }
@@ -148,30 +163,36 @@ impl Overload {
             state.delayed_at.contains_key(&caller),
             state.sorting_paid_at,
         );
+        if backlog > BACKLOG_MAX {
+            state.congested_until = now + CONGESTED_FOR;
+        }
+        let is_congested = now < state.congested_until;
+        if is_congested && !has_share && state.matching_paid_at > now + SORTING_ADVANCE {
+            return None;
+        }
         drop(state);
         if has_share && !is_delayed {
             return Some((Admission::Granted(Permits::default()), share));
         }
         let (pattern, caches) = (pattern(), [&self.existing_patterns, &self.other_patterns]);
         let known = caches.iter().find_map(|it| it.get(&(caller, pattern), |()| true));
+        if is_congested && !has_share {
+            charge(&mut self.state().matching_paid_at, now, MATCHING_DIVISOR);
+        }
         let is_cached = known.is_some_and(|(at, _)| now - at < PATTERN_AGE_MAX);
         let contender = Contender {
             caller,
             has_share,
             is_delayed,
             pattern,
+            is_congested,
             budget: match (is_cached, pattern.is_listed) {
                 (true, _) => Budget::Cached,
                 (false, true) => Budget::Listed,
                 (false, false) => Budget::Other,
             },
         };
-        let debt = paid_at[contender.budget as usize].saturating_duration_since(now);
-        let may_sort = if backlog <= BACKLOG_MAX {
-            debt < SORTING_ADVANCE
-        } else {
-            !is_cached && debt < BACKLOG_ADVANCE
-        };
+        let may_sort = paid_at[contender.budget as usize] < now + SORTING_ADVANCE;
         let admission = match known {
             _ if may_sort => Admission::Unsorted(contender),
             Some((_, groups)) => Admission::Granted(self.permits(contender, groups, |limit| limit.acquire(groups))?),
@@ -212,10 +233,13 @@ impl Overload {
         };
         cache.insert(key, (), (arrived_at, groups), size_of::<Groups>());
         let permits = self.permits(query, groups, acquire);
-        // A pause of the process must not count in full.
-        let time = arrived_at.elapsed().min(SORTING_ADVANCE / SORTING_DIVISOR / 2);
-        let paid_at = &mut self.state().sorting_paid_at[query.budget as usize];
-        *paid_at = arrived_at.max(*paid_at) + time * SORTING_DIVISOR;
+        let is_reduced = query.is_congested && !matches!(query.budget, Budget::Listed);
+        let divisor = if is_reduced { CONGESTED_DIVISOR } else { SORTING_DIVISOR };
+        charge(
+            &mut self.state().sorting_paid_at[query.budget as usize],
+            arrived_at,
+            divisor,
+        );
         permits
     }
 
@@ -263,6 +287,22 @@ impl Overload {
 mod tests {
     use super::*;
     use crate::name_pattern::tests::pattern;
+
+    #[tokio::test(start_paused = true)]
+    async fn congested_socket_limits_the_time_for_patterns() {
+        let overload = Overload::with_shares(Arc::new(Shares::new(CallerLimit::Requests, 0, Arc::default())));
+        let slow_pattern = || {
+            // The first poll moves the clock.
+            futures::FutureExt::now_or_never(tokio::time::advance(Duration::from_millis(10)));
+            NamePattern::default()
+        };
+        let matched = |backlog| {
+            (0..100)
+                .filter_map(|_| overload.enter(CallerKey::Unknown, backlog, slow_pattern))
+                .count()
+        };
+        assert_eq!([matched(0), matched(BACKLOG_MAX + 1), matched(0)], [100, 4, 0]);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn flood_beyond_the_time_for_sorting_leaves_places_and_a_queue_to_another_team() {

@@ -11,8 +11,8 @@ use quorate_model::Address;
 
 use super::instance_filter::ServiceDigests;
 
-/// Many host names may have the same address, which is omitted when a sample of this many names is gone.
-const PATHS_PER_ADDRESS_MAX: usize = 8;
+/// Many host names may have the same address. Its further paths fill the encoding up to this length: about 180 paths.
+const FURTHER_LEN_MAX: usize = 2_400;
 
 /// The paths that are read: more than a service has instances. An old response omits addresses without a path.
 const PATHS_MAX: usize = 16_384;
@@ -39,10 +39,7 @@ impl Provenance {
     pub(crate) fn new(service: ServiceDigests, all: impl IntoIterator<Item = (IpAddr, Path)>) -> Self {
         let mut paths = BTreeMap::<_, Vec<Path>>::new();
         for (address, path) in all.into_iter().take(PATHS_MAX) {
-            let known = paths.entry(key(address)).or_default();
-            if known.len() < PATHS_PER_ADDRESS_MAX {
-                known.push(path);
-            }
+            paths.entry(key(address)).or_default().push(path);
         }
         Self { service, paths }
     }
@@ -60,18 +57,24 @@ impl Provenance {
     /// The service, and for each path of `addresses` that fits into a record: the key, a count, and the entries.
     pub(crate) fn encode(&self, addresses: &BTreeSet<IpAddr>) -> Vec<u8> {
         let mut bytes = self.service.0.to_be_bytes().to_vec();
-        let known: Vec<_> = addresses
+        let mut known: Vec<_> = addresses
             .iter()
             .filter_map(|it| self.paths.get_key_value(&key(*it)))
             .collect();
-        for rank in 0..PATHS_PER_ADDRESS_MAX {
-            for (key, path) in known.iter().filter_map(|(key, paths)| Some((*key, paths.get(rank)?))) {
+        for rank in 0..PATHS_MAX {
+            let len_max = if rank == 0 { u16::MAX.into() } else { FURTHER_LEN_MAX };
+            known.retain(|(_, paths)| rank < paths.len());
+            if known.is_empty() {
+                break;
+            }
+            for (key, path) in known.iter().map(|(key, paths)| (*key, &paths[rank])) {
                 let len = bytes.len();
                 bytes.extend(key);
                 bytes.push(u8::try_from(path.len()).expect("few host names lead to each other"));
                 bytes.extend(path.iter().flat_map(|entry| entry.to_be_bytes()));
-                if bytes.len() > u16::MAX.into() {
+                if bytes.len() > len_max {
                     bytes.truncate(len);
+                    return bytes;
                 }
             }
         }
@@ -95,6 +98,14 @@ impl Provenance {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn last_of_many_host_names_keeps_their_address() {
+        let address = IpAddr::from([10, 0, 0, 1]);
+        let sent = Provenance::new(ServiceDigests(9), (1..=180).map(|entry| (address, vec![entry])));
+        let received = Provenance::decode(&sent.encode(&[address].into())).unwrap();
+        assert!(received.is_live(&address.into(), 0, |path| path == [180]));
+    }
 
     #[test]
     fn each_address_of_the_longest_response_keeps_a_path() {

@@ -50,7 +50,7 @@ const QUERY_COST: usize = 500;
 const REGEXP_COST: usize = SHORT_BUDGET;
 
 /// How many host names in our domains may lead to each other.
-const DEPTH_MAX: usize = 4;
+pub(crate) const DEPTH_MAX: usize = 4;
 
 /// An endpoint of an available instance.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -323,6 +323,7 @@ impl<'a> Reader<'a> {
         domain: Domain,
         subject: &Subject,
     ) -> Option<(Vec<Endpoint>, Option<ServiceDigests>)> {
+        let mut nodes = None;
         let endpoints = match subject {
             Subject::Service { selections, origin, .. } => {
                 (selections.iter()).find_map(|selection| self.service(domain, selection, origin.as_ref()))?
@@ -332,6 +333,14 @@ impl<'a> Reader<'a> {
             // Any client can give its service the name of a node as its address.
             Subject::Node(name) if depth > 0 => {
                 let address = self.node(name).0.filter(|_| self.may_read_nodes());
+                // Below the name of a node, the filter lacks the further nodes.
+                nodes = (address.is_some() && !self.sources.services.is_empty()).then_some(ServiceDigests::NODES);
+                if let Some((nodes, address)) = nodes.zip(address.as_ref())
+                    && !may_contain(&self.filters, &nodes.endpoint(address, 0))
+                {
+                    self.omitted.push(Endpoint::new(address, 0, 0));
+                    return None;
+                }
                 let host = address.or_else(|| name.parse::<IpAddr>().ok().map(Address::from));
                 host.iter().map(|host| Endpoint::new(host, 0, 0)).collect()
             }
@@ -362,7 +371,7 @@ impl<'a> Reader<'a> {
         for host in endpoints.iter().filter_map(|endpoint| endpoint.host.host()) {
             self.follow(depth, host);
         }
-        Some((endpoints, service))
+        Some((endpoints, service.or(nodes)))
     }
 
     /// Resolves a host name in our domains. The resolver of the member may not know them.

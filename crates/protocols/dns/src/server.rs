@@ -51,7 +51,8 @@ pub fn answer_datagrams<'a>(dns: &'a Dns, queries: BoxStream<'a, Datagram>) -> B
                     .overload
                     .enter(query.client.ip().into(), Arc::strong_count(&backlog), pattern)?;
             drop(backlog);
-            let bytes = dns.respond(&query.bytes, query.client, Place::Udp(admission)).await?;
+            // Boxed, so that a dropped query does not move the memory for it.
+            let bytes = Box::pin(dns.respond(&query.bytes, query.client, Place::Udp(admission))).await?;
             Some(Datagram { bytes, ..query })
         }
     });
