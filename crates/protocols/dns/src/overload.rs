@@ -79,7 +79,7 @@ pub(crate) enum Admission {
     Unsorted(Contender),
 }
 
-/// A query of an address that is delayed or beyond its share.
+/// A query of an address that has many queries, is delayed, or is beyond its share.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Contender {
     caller: CallerKey,
@@ -171,7 +171,7 @@ impl Overload {
             return None;
         }
         drop(state);
-        if has_share && !is_delayed {
+        if has_share && !is_delayed && self.shares.used_by(caller) <= FEW_QUERIES {
             return Some((Admission::Granted(Permits::default()), share));
         }
         let (pattern, caches) = (pattern(), [&self.existing_patterns, &self.other_patterns]);
@@ -329,6 +329,7 @@ mod tests {
             .filter_map(|number| send(&format!("x{number}.api.service.consul"), 1, 0))
             .collect();
         assert!(flood.len() < CONCURRENT_QUERIES);
+        assert_eq!(flood.iter().filter(|(it, _)| it.queue == 0).count(), FEW_QUERIES);
         for number in 0..1_000 {
             let words = format!("{number:b}").replace('0', "web-").replace('1', "api-");
             assert!(send(&format!("{words}api.service.consul"), 1, 0).is_none());
