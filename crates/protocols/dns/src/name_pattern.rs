@@ -4,10 +4,10 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use quorate_registry::domain_name::Selection;
+use quorate_registry::domain_name::{Selection, with_underscores};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::{message::HEADER_LEN, name::NAME_LEN_MAX, name_list::ListedName};
+use super::{labels::wanted_labels, message::HEADER_LEN, name::NAME_LEN_MAX, name_list::ListedName};
 
 /// The words that have a meaning in any catalog.
 const KEYWORDS: [&str; 13] = [
@@ -25,6 +25,8 @@ pub(crate) struct NamePattern {
     pub(crate) is_exact: bool,
     /// Whether the lists have that name. Clients can invent any number of other exact patterns.
     pub(crate) is_listed: bool,
+    /// Whether the name may stand for a template, whose names no list has.
+    pub(crate) is_query: bool,
 }
 
 fn is_separator(byte: u8) -> bool {
@@ -52,7 +54,7 @@ fn read_name<'a>(encoded: &[u8], buffer: &'a mut [u8; NAME_LEN_MAX]) -> Option<&
     while let len @ 1.. = *encoded.get(at)? {
         let end = at + usize::from(len);
         *buffer.get_mut(end)? = b'.';
-        buffer[at..end].copy_from_slice(encoded.get(at + 1..=end).filter(|label| !label.contains(&b'.'))?);
+        buffer[at..end].copy_from_slice(encoded.get(at + 1..=end)?);
         at = end + 1;
     }
     buffer[..at].make_ascii_lowercase();
@@ -77,29 +79,44 @@ fn reverse_address(name: &str) -> Option<IpAddr> {
 /// Whether a name in one of the usual forms exists. Unlike the parser, this tries at most two readings.
 fn is_plain_name(name: &[u8], datacenter: &str, exists: impl Fn(ListedName<'_>) -> bool) -> Option<bool> {
     let name = str::from_utf8(name).ok()?;
-    let name = name
-        .strip_suffix(".consul.")
-        .or_else(|| name.strip_suffix(".quorate."))?;
-    let name = name
-        .strip_suffix(datacenter)
-        .and_then(|it| it.strip_suffix('.'))
-        .unwrap_or(name);
-    let (service, namespace) = match name.rsplit_once('.')? {
-        (query, "query") => return Some(exists(ListedName::Query(query))),
-        (node, "node") => return Some(exists(ListedName::Host(node))),
-        (service, "service") => (service, "default"),
-        (labels, "ns") => labels.rsplit_once(".service.")?,
+    let labels: Vec<_> = name.split_terminator('.').collect();
+    let has_instances = |labels| {
+        Selection::parse(labels).is_some_and(|(_, it)| {
+            exists(ListedName::Service(it.namespace.as_str(), it.service.as_str()))
+                && wanted_labels(&it).all(|label| exists(ListedName::Label(&it.key(), label)))
+        })
+    };
+    let labels = match *labels {
+        [ref labels @ .., origin, "origin", "quorate"] if exists(ListedName::Origin(origin)) => {
+            return Some(has_instances(labels));
+        }
+        [ref labels @ .., "quorate"] => return Some(has_instances(labels)),
+        [ref labels @ .., last, "consul"]
+            if last == datacenter || last != "service" && exists(ListedName::Origin(last)) =>
+        {
+            labels
+        }
+        [ref labels @ .., "consul"] => labels,
         _ => return None,
     };
-    let service = service
-        .strip_prefix('_')
-        .and_then(|it| it.strip_suffix("._tcp"))
-        .unwrap_or(service);
-    if exists(ListedName::Service(namespace, service)) {
-        return Some(true);
-    }
-    let (tag, service) = service.split_once('.').filter(|_| namespace == "default")?;
-    Some(exists(ListedName::Label(&Selection::new(service)?.key(), tag)))
+    let has_tag = |service: &str, tag: Option<&str>| {
+        exists(ListedName::Service("default", service))
+            && tag.is_none_or(|tag| Selection::new(service).is_some_and(|it| exists(ListedName::Label(&it.key(), tag))))
+    };
+    let (kind, names) = labels.split_last()?;
+    let (text, tag) = with_underscores(names).unwrap_or_else(|| (names.join("."), None));
+    Some(match *kind {
+        "query" => exists(ListedName::Query(&text)),
+        "node" => exists(ListedName::Host(&text)),
+        "service" => {
+            has_tag(&text, tag)
+                || tag.is_none()
+                    && text
+                        .rsplit_once('.')
+                        .is_some_and(|(tag, service)| has_tag(service, Some(tag)))
+        }
+        _ => false,
+    })
 }
 
 impl NamePattern {
@@ -113,6 +130,7 @@ impl NamePattern {
                 hash: host.into(),
                 is_exact: true,
                 is_listed: true,
+                is_query: false,
             });
         }
         let is_known = |word: &[u8]| {
@@ -138,6 +156,7 @@ impl NamePattern {
             hash,
             is_exact,
             is_listed,
+            is_query: name.rsplit(|byte| *byte == b'.').take(4).any(|label| label == b"query"),
         })
     }
 }
@@ -161,6 +180,7 @@ pub(crate) mod tests {
                 ListedName::Host("10.0.0.1").digest(),
                 ListedName::Host("::1").digest(),
                 ListedName::Service("default", "web").digest(),
+                ListedName::Label(&Selection::new("web").unwrap().key(), "geo").digest(),
             ],
         ]
         .concat();
@@ -196,6 +216,9 @@ pub(crate) mod tests {
         for name in [
             "web.service.consul",
             "_web._tcp.service.eu-1.consul",
+            "geo.web.service.consul",
+            "_web._geo.service.consul",
+            "web.service.geo.tag.quorate",
             &format!("1.{}ip6.arpa", "0.".repeat(31)),
         ] {
             assert!(pattern(name).is_listed, "{name}");
@@ -204,11 +227,10 @@ pub(crate) mod tests {
             "web-web.service.consul",
             "api.web.service.consul",
             "web.service.api.ns.quorate",
+            "web.service.api.zone.quorate",
         ] {
             assert!(pattern(name).is_exact && !pattern(name).is_listed, "{name}");
         }
-        let dot_in_label = [&[0; HEADER_LEN][..], b"\x0bweb.service\x06consul\0"].concat();
-        assert_eq!(NamePattern::of(&dot_in_label, "dc1", |_| true), None);
     }
 
     #[test]

@@ -96,6 +96,7 @@ enum Budget {
     /// Sorted again, because a wildcard also stands for the names that no list has yet.
     Cached,
     Listed,
+    Template,
     Other,
 }
 
@@ -116,7 +117,7 @@ struct State {
     /// Few addresses can have more than [`FEW_QUERIES`].
     delayed_at: HashMap<CallerKey, Instant>,
     /// By [`Budget`].
-    sorting_paid_at: [Instant; 3],
+    sorting_paid_at: [Instant; 4],
     matching_paid_at: Instant,
     congested_until: Instant,
 }
@@ -141,7 +142,7 @@ impl Overload {
             other_patterns: ResponseCache::new(PATTERNS_LEN_MAX),
             state: Mutex::new(State {
                 delayed_at: HashMap::new(),
-                sorting_paid_at: [Instant::now(); 3],
+                sorting_paid_at: [Instant::now(); 4],
                 matching_paid_at: Instant::now(),
                 congested_until: Instant::now(),
             }),
@@ -189,6 +190,7 @@ impl Overload {
             budget: match (is_cached, pattern.is_listed) {
                 (true, _) => Budget::Cached,
                 (false, true) => Budget::Listed,
+                (false, false) if pattern.is_query => Budget::Template,
                 (false, false) => Budget::Other,
             },
         };
