@@ -402,9 +402,10 @@ impl Hub {
         let Some((epoch, reached)) = queue.reached else {
             return;
         };
-        self.core().epoch = epoch;
         // Set before the changes are processed, which may take long after a start: progress markers that are sent in
-        // the meantime need the epoch.
+        // the meantime need the epoch. The order matters: the position admits watches of keys, and the core admits
+        // subscriptions that resume.
+        self.keys().set_first_epoch(epoch);
         self.shared.position.send_if_modified(|(current, _)| {
             let is_first = *current == Epoch::ZERO;
             if is_first {
@@ -412,6 +413,7 @@ impl Hub {
             }
             is_first
         });
+        self.core().epoch = epoch;
         let mut applied = queue.applied;
         if queue.has_gap {
             self.core().reset_all(reached, ResetReason::Compacted);

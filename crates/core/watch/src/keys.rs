@@ -126,6 +126,13 @@ impl KeyWatches {
         woken
     }
 
+    /// Sets the epoch of progress markers, unless it is known.
+    pub(crate) fn set_first_epoch(&mut self, epoch: Epoch) {
+        if self.history.epoch == Epoch::ZERO {
+            self.history.epoch = epoch;
+        }
+    }
+
     /// Records that all changes up to a revision have been added.
     pub(crate) fn advance(&mut self, epoch: Epoch, reached: Revision, now: Duration) {
         (self.history.epoch, self.history.processed) = (epoch, reached);

@@ -59,13 +59,19 @@ impl<Q: ConsensusApi> CatchUp<Q> {
     /// stale reads: progress markers report its staleness.
     pub(super) async fn wait_until_current(self) -> SubscriptionStart {
         let result = self.reader.barrier(&self.deadline()).await;
+        (self.wait_for_hub().await).map_err(|error| result.err().unwrap_or(error))?;
+        Ok(Err(ResetReason::New))
+    }
+
+    /// Waits until the hub has the state that readers see, and so the epoch for its progress markers.
+    async fn wait_for_hub(&self) -> Result<(), Error> {
         let ReadView { state, .. } = self.reader.current_view();
-        if state.cluster().is_some() {
-            self.hub.wait_processed(state.revision()).await;
-            return Ok(Err(ResetReason::New));
-        }
         // Without an epoch, the client could not resume.
-        Err(result.err().unwrap_or(Error::Rejected(Rejection::NotBootstrapped)))
+        state.cluster().ok_or(Error::Rejected(Rejection::NotBootstrapped))?;
+        let revision = state.revision();
+        drop(state);
+        self.hub.wait_processed(revision).await;
+        Ok(())
     }
 
     /// Waits until this member has reached a revision that the client received from another one.
@@ -74,15 +80,14 @@ impl<Q: ConsensusApi> CatchUp<Q> {
             epoch: from.epoch,
             revision: from.revision,
         };
-        match self.reader.read(consistency, &self.deadline()).await {
-            Ok(_) => {
-                self.hub.wait_processed(from.revision).await;
-                Ok(Ok(from))
-            }
-            Err(Error::EpochMismatch { .. }) => Ok(Err(ResetReason::Epoch)),
-            Err(Error::RevisionAhead { .. }) => Ok(Err(ResetReason::Ahead)),
-            Err(error) => Err(error),
-        }
+        let start = match self.reader.read(consistency, &self.deadline()).await {
+            Ok(_) => Ok(from),
+            Err(Error::EpochMismatch { .. }) => Err(ResetReason::Epoch),
+            Err(Error::RevisionAhead { .. }) => Err(ResetReason::Ahead),
+            Err(error) => return Err(error),
+        };
+        self.wait_for_hub().await?;
+        Ok(start)
     }
 
     /// Waits until the hub contains everything that was acknowledged before the call.

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures::FutureExt as _;
 use quorate_model::{
-    Clock, Epoch, Filter, ResetReason, Revision, SubscriptionId, VisibleTarget, WatchScope, WatchTarget,
+    Clock, Epoch, Filter, ResetReason, ResumePoint, Revision, SubscriptionId, VisibleTarget, WatchScope, WatchTarget,
 };
 use quorate_watch::Hub;
 use tokio::{runtime::Handle, sync::mpsc, task::yield_now};
@@ -86,6 +86,24 @@ async fn snapshot_is_sent_at_once_while_the_state_is_recent() {
         !set_up.catch_up.is_current(),
         "the state is too old for a snapshot without a barrier"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn watch_that_resumes_waits_until_the_hub_knows_the_epoch() {
+    for (epoch, revision, reset) in [(6, 3, Some(ResetReason::Epoch)), (7, 0, None)] {
+        let set_up = set_up(Limits::default());
+        set_up.script.bootstrap(7);
+        set_up.script.set_applied(5);
+        let from = ResumePoint {
+            epoch: Some(Epoch::new(epoch)),
+            revision: Revision::new(revision),
+        };
+        let mut start = Box::pin(set_up.catch_up.clone().wait_for_revision(from));
+        assert!(tokio::time::timeout(Duration::from_secs(1), &mut start).await.is_err());
+        set_up.run_hub();
+        set_up.reach(5);
+        assert_eq!(start.await, Ok(reset.map_or(Ok(from), Err)));
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -2,7 +2,13 @@
 
 use quorate_model::Selectors;
 
+use quorate_model::{
+    NamespaceName,
+    keys::{KeyName, KeyScope},
+};
+
 use super::*;
+use crate::{KeyTarget, KeyUpdate};
 
 /// Sends the whole state that a subscription receives next.
 fn send_snapshot(hub: &TestHub, session: &WatchSession) -> Arc<StateSnapshot> {
@@ -282,6 +288,20 @@ fn progress_markers_have_the_epoch_while_changes_are_processed() {
         panic!("no progress marker of this epoch was received");
     };
     assert_eq!(at, revision(hub.revision));
+
+    let scope = KeyScope::new(NamespaceName::default(), "a".parse::<KeyName>().unwrap());
+    let target = KeyTarget {
+        visible: vec![scope.clone()],
+        scope,
+        readable: None,
+    };
+    let (watcher, from) = (session.watcher().clone(), Err(ResetReason::New));
+    let keys = hub.inner.watch_keys(watcher, target.into(), from).unwrap();
+    assert!(matches!(keys.pull(), Some(KeyUpdate::NeedsState(_))));
+    assert!(keys.send_state((EPOCH, at), ResetReason::New, Vec::new()));
+    assert!(matches!(keys.pull(), Some(KeyUpdate::Part(_))));
+    keys.request_progress();
+    assert!(matches!(keys.pull(), Some(KeyUpdate::Progress(EPOCH, _))));
 }
 
 #[test]
