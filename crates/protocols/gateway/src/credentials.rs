@@ -149,7 +149,10 @@ fn is_local(address: SocketAddr) -> bool {
 /// An address with or without a port. The port 0 stands for an unknown one.
 fn forwarded_address(text: &str) -> Option<SocketAddr> {
     let without_port = text.trim_matches(['[', ']']).parse().map(|ip: IpAddr| (ip, 0).into());
-    without_port.or_else(|_| text.parse()).ok()
+    let address: SocketAddr = without_port.or_else(|_| text.parse()).ok()?;
+    // No client has an address in 0.0.0.0/8. The limits use such addresses for the tasks of a member.
+    let is_reserved = matches!(address.ip().to_canonical(), IpAddr::V4(ip) if ip.octets()[0] == 0);
+    (!is_reserved).then_some(address)
 }
 
 /// The token in the headers. A malformed header counts as a malformed token, and not as none.
@@ -207,6 +210,8 @@ mod tests {
             ("10.0.0.1:5", b"\xff, [2001:db8::1]", "[2001:db8::1]:0"),
             ("10.0.0.1:5", b"192.0.2.99, unknown", "10.0.0.1:5"),
             ("10.0.0.1:5", b"127.0.0.1", "10.0.0.1:5"),
+            ("10.0.0.1:5", b"0.0.0.1", "10.0.0.1:5"),
+            ("10.0.0.1:5", b"192.0.2.99, ::ffff:0.0.1.1", "10.0.0.1:5"),
             ("10.0.1.1:5", b"192.0.2.7", "10.0.1.1:5"),
         ] {
             let head = head(peer, &[("x-forwarded-for", forwarded)]).unwrap();
