@@ -572,6 +572,14 @@ async fn last_filter_applies_to_forwarded_answers_with_host_names_and_addresses_
     api.send("PUT", "/v1/catalog/deregister", r#"{"Node": "n1"}"#)
         .await
         .ok();
+    // The address of the removed node passes to the node of another service.
+    consul::put_ok(
+        &api,
+        "/v1/catalog/register",
+        json!({"Node": "n3", "Address": "10.0.2.1"}),
+    )
+    .await;
+    register(&cluster, "other", "n3", "n3.node.consul", 80, &[]).await;
     wait_for_a_new_filter(&cluster).await;
     cluster.member(1).kill();
     for name in names {

@@ -67,14 +67,11 @@ pub(crate) fn respond(catalog: &ReadableCatalog, members: &[Member], range: DnsN
         let follow = |host: &Address| {
             let labels = host.host()?.strip_suffix(".consul")?;
             // A request for a filter names no datacenter.
-            node_address(
-                labels
-                    .strip_suffix(".node")
-                    .or_else(|| labels.rsplit_once('.')?.0.strip_suffix(".node"))?,
-            )
+            let node = (labels.strip_suffix(".node")).or_else(|| labels.rsplit_once('.')?.0.strip_suffix(".node"))?;
+            Some((ServiceDigests::of_node(node), node_address(node)?))
         };
-        let addresses = std::iter::successors(follow(host), follow).take(DEPTH_MAX);
-        digests.extend(addresses.flat_map(|it| ServiceDigests::NODES.endpoint(&it, 0)));
+        let nodes = std::iter::successors(follow(host), |(_, address)| follow(address)).take(DEPTH_MAX);
+        digests.extend(nodes.flat_map(|(node, address)| node.endpoint(&address, 0)));
     };
     let servers = ServiceDigests::of(&Selection::new(MEMBERS_SERVICE).expect("the name is valid").key());
     for member in members.iter().filter(|it| it.is_alive) {
@@ -120,8 +117,10 @@ pub(crate) fn may_contain(filters: &[Arc<InstanceFilter>], digests: &[u64]) -> b
 // === impl ServiceDigests ===
 
 impl ServiceDigests {
-    /// For the addresses of the nodes whose names are the hosts of instances.
-    pub(crate) const NODES: Self = Self(1);
+    /// For the address of a node whose name is the host of an instance.
+    pub(crate) fn of_node(name: &str) -> Self {
+        Self(xxh3_64_with_seed(name.to_ascii_lowercase().as_bytes(), 1))
+    }
 
     /// The letter case has no effect.
     pub(crate) fn of(key: &ServiceKey) -> Self {

@@ -334,7 +334,7 @@ impl<'a> Reader<'a> {
             Subject::Node(name) if depth > 0 => {
                 let address = self.node(name).0.filter(|_| self.may_read_nodes());
                 // Below the name of a node, the filter lacks the further nodes.
-                nodes = (address.is_some() && !self.sources.services.is_empty()).then_some(ServiceDigests::NODES);
+                nodes = (address.is_some() && !self.sources.services.is_empty()).then(|| ServiceDigests::of_node(name));
                 if let Some((nodes, address)) = nodes.zip(address.as_ref())
                     && !may_contain(&self.filters, &nodes.endpoint(address, 0))
                 {
