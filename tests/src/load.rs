@@ -1,6 +1,7 @@
 //! A continuous write load.
 
 use std::{
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicUsize, Ordering},
@@ -11,7 +12,10 @@ use std::{
 use quorate_client::{Builder, Client, ClusterResponse, Error, Reason};
 use quorate_model::InstanceKey;
 use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng};
-use tokio::{task::JoinSet, time::Instant};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep, timeout},
+};
 
 use crate::{
     Cluster, eventually,
@@ -25,6 +29,10 @@ const REUSED: u64 = 4;
 /// One in this many writes to such an instance deregisters it.
 const DEREGISTER_ONE_IN: u64 = 5;
 
+/// The time for which a member catches up under the full load, and the pause of each writer afterwards.
+const FULL_LOAD_FOR: Duration = Duration::from_secs(5);
+const PAUSE: Duration = Duration::from_millis(500);
+
 /// Writers that run until they are stopped, each with one request at a time. Every other write registers a new instance
 /// that is never changed. The others change a few instances repeatedly.
 #[derive(Debug)]
@@ -36,6 +44,7 @@ pub struct Load {
 #[derive(Debug, Default)]
 struct Shared {
     stop: AtomicBool,
+    is_slowed: AtomicBool,
     acknowledged: AtomicUsize,
 }
 
@@ -101,6 +110,19 @@ impl Load {
         .await;
     }
 
+    /// Waits for a member that catches up, and slows the writers if that takes long. A quorum of released binaries is
+    /// optimized, and can commit entries faster than an unoptimized member on a busy machine applies them.
+    pub async fn let_catch_up<T>(&self, catch_up: impl Future<Output = T>) -> T {
+        let mut catch_up = pin!(catch_up);
+        if let Ok(result) = timeout(FULL_LOAD_FOR, &mut catch_up).await {
+            return result;
+        }
+        self.shared.is_slowed.store(true, Ordering::Relaxed);
+        let result = catch_up.await;
+        self.shared.is_slowed.store(false, Ordering::Relaxed);
+        result
+    }
+
     /// Stops each writer after its current write, and returns the history.
     pub async fn stop(self) -> History {
         self.shared.stop.store(true, Ordering::Relaxed);
@@ -124,6 +146,9 @@ impl Writer {
                 self.shared.acknowledged.fetch_add(1, Ordering::Relaxed);
             }
             operations.push(operation);
+            if self.shared.is_slowed.load(Ordering::Relaxed) {
+                sleep(PAUSE).await;
+            }
         }
         operations
     }

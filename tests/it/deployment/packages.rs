@@ -162,7 +162,7 @@ async fn upgrade(mut root: Root, network: &Network, old: &Path) {
         member.terminate().await;
         member.set_environment(root.environment(network.environment(number), USER, NEW_BINARY));
         member.start();
-        member.wait_ready().await;
+        load.let_catch_up(member.wait_ready()).await;
     }
     load.wait_for_acknowledged(WRITES, READY_WITHIN).await;
     let history = load.stop().await;

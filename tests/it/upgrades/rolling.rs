@@ -99,7 +99,8 @@ async fn upgrade_and_downgrade(release: &Release, order: &[u64]) {
     let load = Load::start(&cluster, 6, 20);
     for number in order {
         load.wait_for_acknowledged(WRITES, READY_WITHIN).await;
-        restart(cluster.member(*number), ProcessEnvironment::default()).await;
+        load.let_catch_up(restart(cluster.member(*number), ProcessEnvironment::default()))
+            .await;
     }
     // Downgrade one member, and upgrade it again.
     let member = cluster.member(order[0]);
