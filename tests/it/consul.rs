@@ -16,6 +16,7 @@ mod observer;
 mod orders;
 mod programs;
 mod queries;
+mod races;
 mod recognized_errors;
 mod script;
 mod services;

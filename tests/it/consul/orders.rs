@@ -113,7 +113,7 @@ impl Request {
     fn apply(self, state: &mut Option<Service>) -> bool {
         match (self, state.as_mut()) {
             (Self::Register { name, tag }, _) => {
-                let same = state.take().filter(|service| service.name == name).unwrap_or_default();
+                let same = state.take().unwrap_or_default();
                 *state = Some(Service {
                     name: name.to_owned(),
                     tag,

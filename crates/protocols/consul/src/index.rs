@@ -23,6 +23,7 @@ use quorate_registry::{CatalogChange, CatalogFollower, Error, ReadableCatalog, R
 use super::mapping::{checks, view::is_listed};
 use changes::Changes;
 use deadlines::Deadlines;
+use table::Presence;
 use topics::Topics;
 
 pub(crate) use deadlines::Action;
@@ -141,7 +142,7 @@ impl Entries {
         let mut count = 0;
         for service in catalog.services(&SERVICES).chain(catalog.services(&NODES)) {
             for instance in catalog.instances(service) {
-                self.put(&instance, now);
+                self.put(&instance, self.built_at, now);
                 count += 1;
             }
         }
@@ -149,13 +150,13 @@ impl Entries {
             let removed = self.instances.keys().filter(|key| catalog.instance(key).is_none());
             let removed: Vec<_> = removed.cloned().collect();
             for key in &removed {
-                self.remove(key);
+                self.remove(key, self.built_at);
             }
         }
     }
 
     /// Updates the rows and the deadlines of an instance, as far as it has changed.
-    fn put(&mut self, instance: &ResolvedInstance, now: Duration) {
+    fn put(&mut self, instance: &ResolvedInstance, revision: Revision, now: Duration) {
         let known = self.instances.get(instance.key());
         if known.is_some_and(|it| Arc::ptr_eq(&it.instance, &instance.instance) && it.liveness() == instance.liveness())
         {
@@ -164,26 +165,32 @@ impl Entries {
         let before = self.instances.insert(instance.key().clone(), instance.clone());
         if before.as_ref().is_none_or(|before| before.spec() != instance.spec()) {
             if let Some(before) = &before {
-                self.set_rows(before, false);
+                self.set_rows(before, Presence::RemovedAt(revision));
             }
-            self.set_rows(instance, true);
+            self.set_rows(instance, Presence::Present);
         }
         if instance.origin().is_none() {
             self.deadlines.update(instance, now);
         }
     }
 
-    fn remove(&mut self, key: &InstanceKey) {
+    fn remove(&mut self, key: &InstanceKey, revision: Revision) {
         if let Some(before) = self.instances.remove(key) {
-            self.set_rows(&before, false);
+            self.set_rows(&before, Presence::RemovedAt(revision));
             self.deadlines.remove(key);
         }
     }
 
-    fn replace(&mut self, before: Option<&ResolvedInstance>, after: Option<&ResolvedInstance>, now: Duration) {
+    fn replace(
+        &mut self,
+        before: Option<&ResolvedInstance>,
+        after: Option<&ResolvedInstance>,
+        revision: Revision,
+        now: Duration,
+    ) {
         match (before, after) {
-            (_, Some(after)) => self.put(after, now),
-            (Some(before), None) => self.remove(before.key()),
+            (_, Some(after)) => self.put(after, revision, now),
+            (Some(before), None) => self.remove(before.key(), revision),
             (None, None) => {}
         }
     }
@@ -196,7 +203,7 @@ impl Entries {
         now: Duration,
     ) {
         if before.or(after).is_some_and(|instance| instance.origin().is_some()) {
-            self.replace(before, after, now);
+            self.replace(before, after, revision, now);
             return self.apply_to_copy(before, after, revision);
         }
         let is_registration = before.zip(after).is_none_or(|(before, after)| {
@@ -209,7 +216,7 @@ impl Entries {
             (instance.key(), self.has_services(&node), node)
         });
         let nodes: Vec<_> = nodes.collect();
-        self.replace(before, after, now);
+        self.replace(before, after, revision, now);
         let mut changed = vec![Topic::All];
         changed.extend(is_registration.then_some(Topic::Registrations));
         for (key, had_services, node) in nodes {
@@ -263,27 +270,30 @@ impl Entries {
     }
 
     /// Inserts or removes the rows of a service or a node.
-    fn set_rows(&mut self, instance: &ResolvedInstance, is_present: bool) {
+    fn set_rows(&mut self, instance: &ResolvedInstance, presence: Presence) {
         let key = instance.key();
         if key.namespace != *SERVICES {
             if instance.origin().is_none() && key.service_key() == attributes::records() {
                 let name = names::decode(key.id.as_str());
-                (self.records).set(&name.to_ascii_lowercase().into(), &name.into(), key, is_present);
+                (self.records).set(&name.to_ascii_lowercase().into(), &name.into(), key, presence);
             }
             return;
         }
         let ServiceId { node, id } = ServiceId::of(instance);
         let (node, id): (Arc<str>, Arc<str>) = (node.into(), id.into());
         if let Some(origin) = instance.origin() {
-            self.copies.set(&node, &id, key, is_present);
+            self.copies.set(&node, &id, key, presence);
             let service = (origin.name.clone(), key.service_key());
             let count = self.origins.remove(&service).unwrap_or(0);
-            let count = if is_present { count + 1 } else { count.saturating_sub(1) };
+            let count = match presence {
+                Presence::Present => count + 1,
+                Presence::RemovedAt(_) => count.saturating_sub(1),
+            };
             self.origins.extend((count > 0).then_some((service, count)));
             return;
         }
-        self.nodes.set(&node, &id, key, is_present);
-        self.services.set(&id, &node, key, is_present);
+        self.nodes.set(&node, &id, key, presence);
+        self.services.set(&id, &node, key, presence);
         let Some(attributes) = Attributes::of(instance) else {
             return;
         };
@@ -293,20 +303,16 @@ impl Entries {
             .map(|source| source.as_str().into())
             .chain([node])
         {
-            self.services.set(&id, &source, key, is_present);
+            self.services.set(&id, &source, key, presence);
             for check in instance.spec().checks() {
                 let check = checks::id(&id, check.name.as_str(), &attributes);
-                self.checks.set(&check.into(), &source, key, is_present);
+                self.checks.set(&check.into(), &source, key, presence);
             }
         }
         if !attributes.is_external && !attributes.uses_node_address {
             let first = &instance.spec().endpoints().as_slice()[0];
-            self.endpoints.set(
-                &id,
-                &format!("{} {}", first.address, first.port).into(),
-                key,
-                is_present,
-            );
+            self.endpoints
+                .set(&id, &format!("{} {}", first.address, first.port).into(), key, presence);
         }
     }
 }

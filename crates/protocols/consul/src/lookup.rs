@@ -2,6 +2,8 @@
 //!
 //! Ids are unique on a node only among the services of one client. A write therefore considers only the registrations
 //! that its client may change: a service of others with the same id must not be in its way.
+//!
+//! The index can be newer than the view of a request. A write then runs again, and a read includes the removed rows.
 
 use http::StatusCode;
 use quorate_consul_mapping::{
@@ -38,17 +40,13 @@ pub(crate) fn listed_name(call: &Call, view: &View, node: &str) -> String {
 
 /// The service with an id, for a read: on the node of the client, or the only one on any other node.
 pub(crate) fn service(call: &Call, view: &View, id: &str) -> Result<Option<ResolvedInstance>, Refusal> {
-    let mut found: Vec<_> = view
-        .instances(keys(call, |entries| &entries.services, id, Some(&call.agent)).iter())
-        .collect();
+    let entries = call.shared.index.entries();
+    let on = |node| view.instances(entries.services.get_since(view.0.revision(), id, node));
+    let mut found: Vec<_> = on(Some(&call.agent)).collect();
     if found.is_empty() {
-        let entries = call.shared.index.entries();
-        found.extend(only_one(
-            view.instances(entries.services.get(id, None)),
-            id,
-            &call.agent,
-        )?);
+        found.extend(only_one(on(None), id, &call.agent)?);
     }
+    drop(entries);
     // Those of the client come first.
     found.sort_by_key(|instance| (!view.may_change(instance.key()), !is_on_node(instance, call)));
     single(found)
@@ -63,7 +61,21 @@ pub(crate) async fn service_to_change(call: &Call, view: &View, id: &str) -> Res
 /// The instances that have a check with this id, for a write. Checks of services are found like services.
 pub(crate) async fn check_to_change(call: &Call, view: &View, id: &str) -> Result<Vec<ResolvedInstance>, Refusal> {
     let own = check_on(call, view, &call.agent, id);
-    nearest_to_change(call, view, own, |entries| &entries.checks, id).await
+    let found = nearest_to_change(call, view, own, |entries| &entries.checks, id).await?;
+    ensure_check_in_view(&found, id)?;
+    Ok(found)
+}
+
+/// Lets a write run again if the index has a check that is newer than its view. The plan would leave the check as it is.
+pub(crate) fn ensure_check_in_view(found: &[ResolvedInstance], id: &str) -> Result<(), Refusal> {
+    let has_check = |instance: &ResolvedInstance| {
+        let (service, attributes) = (ServiceId::of(instance), Attributes::of(instance).unwrap_or_default());
+        let mut names = instance.spec().checks().iter().map(|check| check.name.as_str());
+        names.any(|name| checks::id(&service.id, name, &attributes) == id)
+    };
+    // The checks of nodes are found in the view.
+    let mut services = found.iter().filter(|it| it.key().namespace != *attributes::NODES);
+    services.all(has_check).then_some(()).ok_or_else(Refusal::outdated)
 }
 
 /// Selects one of the services with the same id on a node. In other APIs, ids are unique only within a service.
@@ -94,12 +106,27 @@ pub(crate) fn keys_on(call: &Call, node: &str, id: Option<&str>) -> Vec<Instance
 
 /// Those of them that the client may read.
 pub(crate) fn services_on(call: &Call, view: &View, node: &str, id: Option<&str>) -> Vec<ResolvedInstance> {
-    view.instances(keys_on(call, node, id).iter()).collect()
+    listed_on(call, view, |entries| &entries.nodes, node, id)
 }
 
 /// The copies on a node that the view shows.
 pub(crate) fn copies_on(call: &Call, view: &View, node: &str) -> Vec<ResolvedInstance> {
-    view.instances(keys(call, |entries| &entries.copies, node, None).iter())
+    listed_on(call, view, |entries| &entries.copies, node, None)
+}
+
+fn listed_on(
+    call: &Call,
+    view: &View,
+    table: fn(&Entries) -> &Table,
+    node: &str,
+    id: Option<&str>,
+) -> Vec<ResolvedInstance> {
+    let (entries, revision) = (call.shared.index.entries(), view.0.revision());
+    let keys: Vec<_> = table(&entries).get_since(revision, node, id).cloned().collect();
+    drop(entries);
+    // An instance of another API that has changed its address has a row on both nodes.
+    view.instances(keys.iter())
+        .filter(|instance| ServiceId::of(instance).node == node)
         .collect()
 }
 
@@ -113,6 +140,7 @@ pub(crate) async fn to_change(
     if !found.is_empty() {
         return Ok(found);
     }
+    ensure_in_view(view, keys)?;
     let is_visible = |key: &InstanceKey| key.namespace == *attributes::NODES || view.0.instance(key).is_some();
     if let Some(key) = keys.iter().find(|key| is_visible(key)) {
         call.authorize(key).await?;

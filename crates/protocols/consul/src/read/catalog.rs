@@ -125,8 +125,8 @@ pub(super) fn by_id(objects: impl Iterator<Item = Json>, id: &'static str, servi
 pub(super) fn nodes(call: &Call, view: &View) -> impl Iterator<Item = Node> {
     let mut names: BTreeSet<String> = call.members().into_iter().map(|member| member.host).collect();
     names.extend(view.recorded_nodes());
-    names.extend(names_in(call, |entries| &entries.nodes).filter(|node| has_readable_service(call, view, node)));
-    let others: Vec<String> = names_in(call, |entries| &entries.copies)
+    names.extend(names_in(call, view, |entries| &entries.nodes).filter(|node| has_readable_service(call, view, node)));
+    let others: Vec<String> = names_in(call, view, |entries| &entries.copies)
         .filter(|node| !names.contains(node))
         .collect();
     let nodes = names.into_iter().map(|name| visible_node(call, view, &name));
@@ -135,8 +135,10 @@ pub(super) fn nodes(call: &Call, view: &View) -> impl Iterator<Item = Node> {
 }
 
 /// The nodes in a table. The index is locked for one at a time, because other requests need it.
-fn names_in(call: &Call, table: fn(&Entries) -> &Table) -> impl Iterator<Item = String> {
-    let after = move |node: Option<&String>| table(&call.shared.index.entries()).first_after(node.map(String::as_str));
+fn names_in(call: &Call, view: &View, table: fn(&Entries) -> &Table) -> impl Iterator<Item = String> {
+    let after = move |node: Option<&String>| {
+        table(&call.shared.index.entries()).first_after(view.0.revision(), node.map(String::as_str))
+    };
     iter::successors(after(None), move |node| after(Some(node)))
 }
 
@@ -150,7 +152,13 @@ pub(super) fn listed_node(call: &Call, view: &View, name: &str) -> Option<Node> 
 
 fn node_of_copies(call: &Call, view: &View, name: &str) -> Option<Node> {
     let first = view
-        .instances(call.shared.index.entries().copies.get(name, None))
+        .instances(
+            call.shared
+                .index
+                .entries()
+                .copies
+                .get_since(view.0.revision(), name, None),
+        )
         .next()?;
     Some(node_of_copy(&first, view.datacenter()))
 }
@@ -165,12 +173,14 @@ pub(crate) fn may_read_node(call: &Call, view: &View, name: &str) -> bool {
 /// A node as the client sees it because of its services.
 pub(super) fn visible_node(call: &Call, view: &View, name: &str) -> Node {
     let entries = call.shared.index.entries();
-    view.visible_node(name, entries.nodes.get(name, None))
+    view.visible_node(name, entries.nodes.get_since(view.0.revision(), name, None))
 }
 
 fn has_readable_service(call: &Call, view: &View, node: &str) -> bool {
     let entries = call.shared.index.entries();
-    view.instances(entries.nodes.get(node, None)).next().is_some()
+    view.instances(entries.nodes.get_since(view.0.revision(), node, None))
+        .next()
+        .is_some()
 }
 
 /// The services on a node, without copies and that of members.

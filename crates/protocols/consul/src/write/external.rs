@@ -177,6 +177,7 @@ async fn plan_deregistration<'a>(mut plan: Plan<'a>, deregistration: &Deregistra
         if found.is_empty() {
             return maintenance::remove_check(plan, node, id).await;
         }
+        lookup::ensure_check_in_view(&found, id)?;
         checks::remove(&mut plan, &found, id).await?;
         return Ok(plan);
     }

@@ -120,6 +120,15 @@ pub(super) fn join_node(edit: &mut Edit, before: Option<&ResolvedInstance>) {
     edit.availability = Some(Availability::Disabled);
 }
 
+/// The availability that a service keeps under a new name. A drain with a time limit ends at once.
+pub(super) fn inherited(renamed: &ResolvedInstance) -> Option<Availability> {
+    let instance = &renamed.instance;
+    let kept = instance
+        .drains_until()
+        .map_or(instance.availability(), |_| Availability::Disabled);
+    (kept != Availability::Enabled).then_some(kept)
+}
+
 /// Whether an operator has drained or disabled an instance. The maintenance of its node leaves it so.
 fn is_set_by_operator(instance: &ResolvedInstance) -> bool {
     instance.instance.availability() != Availability::Enabled && !current(instance).is_in_maintenance()

@@ -75,19 +75,25 @@ pub(super) async fn put(
     let id = ServiceId::new(node, &service.id);
     let key = id.key(&service.name)?;
     let mut edit = plan.edit_or_create(&key, &id).await?;
-    let before = plan.view.0.instance(&key);
-    // A restarted program gets the full time of `DeregisterCriticalServiceAfter`.
-    edit.restarts = !plan.is_continued
-        && before
-            .as_ref()
-            .is_some_and(|before| edit.attributes.removal_times(before).next().is_some());
-    define(&mut edit);
     // The id may have belonged to a service with another name. One of others is no conflict.
     let mut replaced: Vec<_> = plan
         .view
         .changeable(&lookup::keys_on(plan.call, node, Some(&service.id)))
         .collect();
     replaced.retain(|instance| *instance.key() != key && Attributes::of(instance).is_some());
+    let mut before = plan.view.0.instance(&key);
+    if let (None, Some(renamed)) = (&before, replaced.first()) {
+        // As in Consul, the checks and the maintenance belong to the id.
+        edit = plan.edit(renamed).await?;
+        edit.availability = maintenance::inherited(renamed);
+        before = Some(renamed.clone());
+    }
+    // A restarted program gets the full time of `DeregisterCriticalServiceAfter`.
+    edit.restarts = !plan.is_continued
+        && before
+            .as_ref()
+            .is_some_and(|before| edit.attributes.removal_times(before).next().is_some());
+    define(&mut edit);
     plan.require_none_added(|set| {
         let parts = key.id.as_str().split_once(':');
         (set.node, set.id) = parts.map(|(node, id)| (node.to_owned(), id.to_owned())).unzip();

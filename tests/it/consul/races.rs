@@ -1,0 +1,75 @@
+//! Requests that race with a change of their service, while the index of the member can be newer than their view.
+
+use std::cell::Cell;
+
+use futures::future::join_all;
+use serde_json::json;
+
+use super::{api, put, put_ok, register, start};
+use crate::http::client::HttpApi;
+
+/// The hosts that change their service at the same time, so that the member applies entries during other requests.
+const HOSTS: u8 = 8;
+
+const ROUNDS: usize = 150;
+
+async fn on_each_host(race: impl AsyncFn(HttpApi, String)) {
+    let cluster = start(1, "").await;
+    let races = (70..70 + HOSTS).map(async |host| {
+        let (api, id) = (api(&cluster, 1).with_source([127, 0, 0, host]), format!("web-{host}"));
+        register(&api, json!({ "Name": "web", "ID": id })).await;
+        race(api, id).await;
+    });
+    join_all(races).await;
+}
+
+#[tokio::test]
+#[ignore = "long: clusters"]
+async fn removal_of_a_new_check_succeeds_only_if_it_removes_the_check() {
+    on_each_host(async |api, id| {
+        let path = format!("/v1/agent/check/deregister/{id}");
+        for round in 0..ROUNDS {
+            let removals = Cell::new(0);
+            let remove = async || {
+                while removals.get() == 0 {
+                    let (status, text) = put(&api, &path, "").await;
+                    assert!(matches!(status, 200 | 404), "{status} {text}");
+                    removals.set(removals.get() + usize::from(status == 200));
+                }
+            };
+            let check = json!({ "Name": id, "ServiceID": id, "TTL": "1h" });
+            tokio::join!(put_ok(&api, "/v1/agent/check/register", check), remove(), remove());
+            let (status, _) = put(&api, &path, "").await;
+            assert_eq!((removals.get(), status), (1, 404), "round {round}");
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "long: clusters"]
+async fn service_stays_on_its_node_while_it_is_renamed() {
+    on_each_host(async |api, id| {
+        let is_done = Cell::new(false);
+        let rename = async {
+            for round in 0..ROUNDS {
+                register(&api, json!({ "Name": format!("web-{round}"), "ID": id })).await;
+            }
+            is_done.set(true);
+        };
+        let read = async {
+            while !is_done.get() {
+                assert_eq!(api.get(&format!("/v1/agent/service/{id}")).await.ok()["ID"], id);
+                assert_eq!(api.get("/v1/agent/services").await.ok()[&id]["ID"], id);
+                let nodes = api.get("/v1/catalog/nodes").await.ok();
+                let node = id.replace("web-", "127.0.0.");
+                assert!(
+                    nodes.as_array().unwrap().iter().any(|it| it["Node"] == node),
+                    "{node}: {nodes}"
+                );
+            }
+        };
+        tokio::join!(rename, read);
+    })
+    .await;
+}
