@@ -28,6 +28,8 @@ struct ContactTimes {
     last_message: Option<(LeaderId, Instant)>,
     /// The same for pings, since a leader was last presumed dead.
     last_ping: Option<(LeaderId, Instant)>,
+    /// The term of the first raft message.
+    first_term: Option<u64>,
 }
 
 // === impl LeaderContact ===
@@ -42,7 +44,15 @@ impl LeaderContact {
 
     /// Records a raft message of a leader.
     pub(crate) fn note_message(&self, leadership: LeaderId) {
-        note(&mut self.lock().last_message, leadership);
+        let mut times = self.lock();
+        times.first_term.get_or_insert(leadership.term);
+        note(&mut times.last_message, leadership);
+    }
+
+    /// Whether a leader of an earlier term has sent a message. Several candidates can win one term, in the order of their
+    /// ids, so a message of that term may be from a rival.
+    pub(crate) fn has_heard_before(&self, term: u64) -> bool {
+        self.lock().first_term.is_some_and(|first| first < term)
     }
 
     /// Records a ping of a leader.
@@ -116,6 +126,15 @@ mod tests {
     use super::*;
 
     const SILENCE_MAX: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn rival_in_the_same_term_is_no_earlier_leader() {
+        let contact = LeaderContact::default();
+        contact.note_message(LeaderId { term: 2, node_id: 1 });
+        assert!(!contact.has_heard_before(2));
+        contact.note_message(LeaderId { term: 3, node_id: 2 });
+        assert!(contact.has_heard_before(3));
+    }
 
     #[tokio::test(start_paused = true)]
     async fn leader_presumed_dead_returns_with_its_next_message_until_it_is_silent() {

@@ -63,10 +63,10 @@ impl StampingLog {
         vote.is_none_or(|bytes| Codec::decode_vote(&bytes).is_ok_and(is_own))
     }
 
-    fn election_cause(&self) -> Cause {
+    fn election_cause(&self, term: u64) -> Cause {
         match self.health.causes.end_of(self.last_term) {
             Some(cause) => cause,
-            None if self.last_term > 0 || self.leader_contact.last_message_at().is_some() => LeaderCause::Silent.into(),
+            None if self.last_term > 0 || self.leader_contact.has_heard_before(term) => LeaderCause::Silent.into(),
             None => LeaderCause::Start.into(),
         }
     }
@@ -83,7 +83,7 @@ impl StampingLog {
                 entry.payload.wall_ms = wall_ms;
                 entry.payload.cause = match entry.payload.content {
                     EntryPayload::Normal(_) => None,
-                    EntryPayload::Blank => Some(self.election_cause()),
+                    EntryPayload::Blank => Some(self.election_cause(entry.log_id.leader_id.term)),
                     EntryPayload::Membership(_) => Some(self.health.causes.of_change()),
                 };
                 self.uncommitted.push(entry);
