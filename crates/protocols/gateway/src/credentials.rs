@@ -1,6 +1,6 @@
 //! What a request reveals about its caller.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
 use http::{
     HeaderMap, HeaderName,
@@ -150,9 +150,13 @@ fn is_local(address: SocketAddr) -> bool {
 fn forwarded_address(text: &str) -> Option<SocketAddr> {
     let without_port = text.trim_matches(['[', ']']).parse().map(|ip: IpAddr| (ip, 0).into());
     let address: SocketAddr = without_port.or_else(|_| text.parse()).ok()?;
-    // No client has an address in 0.0.0.0/8. The limits use such addresses for the tasks of a member.
+    // An address in 0.0.0.0/8 counts as unspecified, because the limits use such addresses for the tasks of a member.
     let is_reserved = matches!(address.ip().to_canonical(), IpAddr::V4(ip) if ip.octets()[0] == 0);
-    (!is_reserved).then_some(address)
+    Some(if is_reserved {
+        (Ipv6Addr::UNSPECIFIED, 0).into()
+    } else {
+        address
+    })
 }
 
 /// The token in the headers. A malformed header counts as a malformed token, and not as none.
@@ -210,8 +214,8 @@ mod tests {
             ("10.0.0.1:5", b"\xff, [2001:db8::1]", "[2001:db8::1]:0"),
             ("10.0.0.1:5", b"192.0.2.99, unknown", "10.0.0.1:5"),
             ("10.0.0.1:5", b"127.0.0.1", "10.0.0.1:5"),
-            ("10.0.0.1:5", b"0.0.0.1", "10.0.0.1:5"),
-            ("10.0.0.1:5", b"192.0.2.99, ::ffff:0.0.1.1", "10.0.0.1:5"),
+            ("10.0.0.1:5", b"0.0.0.1", "[::]:0"),
+            ("10.0.0.1:5", b"192.0.2.99, ::ffff:0.0.1.1", "[::]:0"),
             ("10.0.1.1:5", b"192.0.2.7", "10.0.1.1:5"),
         ] {
             let head = head(peer, &[("x-forwarded-for", forwarded)]).unwrap();
