@@ -190,3 +190,32 @@ async fn concurrent_requests_add_all_their_checks() {
     assert_eq!(api.get("/v1/health/checks/web").await.ok().as_array().unwrap().len(), 6);
     assert_eq!(passing(&api, "web").await, ["web"]);
 }
+
+#[tokio::test]
+async fn initial_status_does_not_revive_a_critical_check() {
+    let cluster = start(1, "").await;
+    let api = api(&cluster, 1);
+    for (id, check) in [
+        ("expired", json!({ "TTL": "2s", "Status": "passing" })),
+        (
+            "refused",
+            json!({ "TCP": "127.0.0.1:1", "Interval": "2s", "Status": "passing" }),
+        ),
+    ] {
+        let service = |name: &str| json!({ "Name": name, "ID": id, "Port": 80, "Check": check });
+        register(&api, service("web")).await;
+        wait_passing(&api, "web", &[]).await;
+        for name in ["web", "web", "shop", "shop"] {
+            register(&api, service(name)).await;
+            assert_eq!(passing(&api, name).await, [""; 0], "{id} as {name}");
+        }
+    }
+    put_ok(
+        &api,
+        "/v1/agent/check/register",
+        json!({ "ID": "service:expired", "Name": "a", "ServiceID": "expired", "TTL": "1h" }),
+    )
+    .await;
+    put_ok(&api, "/v1/agent/check/pass/service:expired", "").await;
+    assert_eq!(passing(&api, "shop").await, ["expired"]);
+}

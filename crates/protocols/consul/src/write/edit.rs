@@ -1,6 +1,9 @@
 //! Builds registrations: from definitions of clients, and from instances that exist already.
 
-use std::{collections::BTreeMap, iter};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    iter,
+};
 
 use quorate_consul_mapping::{
     attributes::{Attributes, CHECK_PROTOCOL, CheckAttributes, KEY, NO_PORT, ServiceId, TaggedAddress, WEIGHT_UNIT},
@@ -47,6 +50,8 @@ pub(super) struct Edit {
     pub(super) attributes: Attributes,
     /// The status and the output of the checks that clients report, by name. A new generation starts without them.
     pub(super) results: BTreeMap<String, (Verdict, String)>,
+    /// The checks that clients see as critical. As in Consul, the `Status` of a repeated definition does not apply to them.
+    critical: BTreeSet<String>,
     /// Whether a new generation has to start.
     pub(super) restarts: bool,
     /// The availability to set, if any.
@@ -85,6 +90,7 @@ impl Edit {
                 ..Attributes::default()
             },
             results: BTreeMap::new(),
+            critical: BTreeSet::new(),
             restarts: false,
             availability: None,
             has_options: false,
@@ -109,11 +115,15 @@ impl Edit {
                 probed.filter(|_| check.probe.is_active()).map(target),
             )
         });
+        let has_expired =
+            |check: &Check| instance.liveness() == Liveness::Lapsed && attributes.has_ttl(check.name.as_str());
+        let critical = instance.instance.checks().filter(|(check, state)| {
+            has_expired(check) || !matches!(Verdict::try_from(state.health), Ok(Verdict::Passing | Verdict::Warning))
+        });
         let results = instance.instance.checks().filter_map(|(check, state)| {
-            let has_expired = instance.liveness() == Liveness::Lapsed && attributes.has_ttl(check.name.as_str());
             let verdict = Verdict::try_from(state.health)
                 .ok()
-                .filter(|_| !check.probe.is_active() && !has_expired)?;
+                .filter(|_| !check.probe.is_active() && !has_expired(check))?;
             Some((check.name.to_string(), (verdict, state.output.to_string())))
         });
         let metadata = spec
@@ -131,6 +141,7 @@ impl Edit {
             tags: spec.tags().clone(),
             checks: checks.collect(),
             results: results.collect(),
+            critical: critical.map(|(check, _)| check.name.to_string()).collect(),
             attributes,
             ..Self::new(id, node_address)
         }
@@ -187,7 +198,11 @@ impl Edit {
         self.remove_check(&definition.id);
         let given = definition.status.map(|status| (status, definition.output.clone()));
         let (target, ttl_ms, result) = match &definition.kind {
-            CheckKind::Ttl { ttl_ms } => (None, Some(*ttl_ms), known.or(given)),
+            CheckKind::Ttl { ttl_ms } => (
+                None,
+                Some(*ttl_ms),
+                known.or(given.filter(|_| !self.critical.contains(&name))),
+            ),
             CheckKind::External => (None, None, given),
             CheckKind::Probe(active) => {
                 let mut target = active.target.clone();
@@ -263,6 +278,7 @@ impl Edit {
             .count()
             > 1;
         let mut options = options.clone();
+        options.initial.take_if(|_| self.critical.contains(check.name.as_str()));
         options.ttl = attributes
             .ttl_ms
             .filter(|_| has_several)
