@@ -25,6 +25,10 @@ const DURATION_MIN: Duration = Duration::from_millis(LEASE_TTL_MS_DEFAULT);
 /// Time for which the cluster has to work without an interruption before the phase ends.
 const STEADY_TIME: Duration = Duration::from_secs(5);
 
+/// Time after which a hand-over of the storm delays no further one: link tests forget the storm within 10 s, and the
+/// hand-over counts as having helped after another 20 s.
+const HAND_OVER_FORGOTTEN_AFTER: Duration = Duration::from_secs(30);
+
 /// Duration of [`LastingKind::SharedLoss`].
 const SHARED_LOSS_FOR: Duration = Duration::from_secs(60);
 
@@ -108,7 +112,11 @@ impl Simulation<'_> {
         self.step_until(PHASE_TIMEOUT, "the cluster settles after the storm", |it| {
             it.current_leader().is_some() && hosts.iter().all(|host| it.is_settled(*host, it.plan.members))
         })?;
-        let (leader, term) = self.current_leader().expect("the cluster has settled");
+        // The bound for a lossy leader does not include the pause of 90 s between two hand-overs.
+        if fault.kind == LastingKind::PacketLoss && fault.is_at_leader() {
+            self.step_for(HAND_OVER_FORGOTTEN_AFTER)?;
+        }
+        let (leader, term) = self.current_leader().ok_or("the settled cluster has lost its leader")?;
         hosts.shuffle(&mut self.rng);
         hosts.sort_by_key(|host| (*host == leader) != fault.is_at_leader());
         Ok(Phase {
