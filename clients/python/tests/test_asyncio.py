@@ -64,11 +64,20 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
         self.assertEqual(len(member.calls), IDLE_MAX + 1)
 
     async def test_time_in_the_queue_counts_towards_the_timeout(self):
+        released = threading.Event()
+        self.addCleanup(released.set)
+        slow, patient = self.client(lambda call: released.wait(60) and ACCEPTED)
+        occupying = asyncio.gather(*(patient.resolve(f"web-{number}") for number in range(IDLE_MAX)))
+        await self.eventually(lambda: len({call.path for call in slow.calls}) == IDLE_MAX, "all threads wait")
         member, registry = self.client((503, error("NO_QUORUM", True)), timeout=0.3)
-        calls = [registry.resolve(f"web-{number}") for number in range(10 * IDLE_MAX)]
-        for result in await asyncio.gather(*calls, return_exceptions=True):
-            self.assertIsInstance(result, UnavailableError)
-        self.assertLess(len({call.path for call in member.calls}), len(calls))
+        queued = asyncio.ensure_future(registry.resolve("web"))
+        await asyncio.sleep(0)  # The timeout begins.
+        await asyncio.sleep(0.4)
+        released.set()
+        await occupying
+        with self.assertRaisesRegex(UnavailableError, "occupied all threads"):
+            await queued
+        self.assertFalse(member.calls)
 
     async def test_cancelled_registration_is_undone(self):
         cancelled = threading.Event()
