@@ -5,6 +5,7 @@
 mod connections;
 mod floods;
 mod lag;
+mod pauses;
 pub(crate) mod resolvers;
 mod rules;
 

@@ -491,29 +491,6 @@ async fn more_questions_than_slots_omit_removed_instances() {
 
 #[tokio::test]
 #[ignore = "long: dns"]
-async fn query_during_a_pause_of_a_member_omits_a_removed_instance() {
-    let cluster = start(3, "").await;
-    register(&cluster, "web", "a", "10.0.0.1", 80, &[]).await;
-    register(&cluster, "web", "b", "10.0.0.2", 80, &[]).await;
-    let (dns, name) = (DnsClient::of(&cluster, 3), "web.service.quorate.");
-    dns.wait_for(name, &["10.0.0.1", "10.0.0.2"]).await;
-    cluster.member(3).pause_and_wait().await;
-    sleep(Duration::from_secs(3)).await;
-    HttpApi::of(cluster.member(1))
-        .send("DELETE", "/v1/services/web/instances/a", "")
-        .await
-        .ok();
-    sleep(Duration::from_secs(7)).await;
-    let resuming = async {
-        sleep(Duration::from_millis(100)).await;
-        cluster.member(3).resume();
-    };
-    let ((_, found), ()) = tokio::join!(dns.ask(name, RecordType::A), resuming);
-    assert_eq!(found, ["10.0.0.2"]);
-}
-
-#[tokio::test]
-#[ignore = "long: dns"]
 async fn first_query_after_a_restart_omits_a_removed_instance() {
     let (cluster, dns, [link, _log]) = start_distant_learner().await;
     cluster.member(2).restart();

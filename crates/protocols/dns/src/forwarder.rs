@@ -29,7 +29,7 @@ use super::{
     Parts, TimesToLive,
     message::{Answer, Request, Transport, has_answers},
     name_pattern::NamePattern,
-    pauses::Pauses,
+    pauses::{self, Pauses},
     read_queues::ReadQueues,
     remote_waits,
     server::CONCURRENT_QUERIES,
@@ -135,6 +135,7 @@ pub(crate) struct Forwarder {
     highest_revision: AtomicU64,
     peer: PeerChoice,
     pub(crate) pauses: Pauses,
+    pub(crate) short_pauses: Pauses,
 }
 
 impl Forwarder {
@@ -158,8 +159,15 @@ impl Forwarder {
             list_slot: Arc::default(),
             highest_revision: AtomicU64::new(0),
             peer: PeerChoice::default(),
-            pauses: Pauses::default(),
+            pauses: Pauses::new(pauses::LONG),
+            short_pauses: Pauses::new(pauses::SHORT),
         }
+    }
+
+    /// Holds a query after a pause of the process. Returns the time of the wait.
+    pub(crate) async fn hold(&self, registry: &CallerRegistry) -> Duration {
+        let clock = &**registry.clock();
+        self.pauses.hold(clock).await + self.short_pauses.hold(clock).await
     }
 
     /// Whether this member is behind, or has not yet reached the responses that its clients have seen.

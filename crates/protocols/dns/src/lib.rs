@@ -29,7 +29,7 @@ mod templates;
 use std::sync::Arc;
 
 use quorate_gateway::Gateway;
-use quorate_registry::{Registry, TaskPolicy, Tasks};
+use quorate_registry::{Registry, RequestSource, TaskPolicy, Tasks};
 use rand::rngs::StdRng;
 
 use forwarder::FilterRequests;
@@ -78,12 +78,22 @@ impl Dns {
     /// Creates the front end.
     pub fn new(parts: Parts, hosts: Hosts, registry: &Registry) -> Self {
         let (tasks, resolver) = (parts.tasks.clone(), Arc::new(Resolver::new(parts, hosts)));
-        let pauses = resolver.forwarder.pauses.clone().observe(Arc::clone(registry.clock()));
-        tasks.spawn("dns-pauses", TaskPolicy::Expendable, pauses);
+        let anonymous = registry.on_behalf_of(registry.authenticate(None, RequestSource::default()));
+        for pauses in [&resolver.forwarder.pauses, &resolver.forwarder.short_pauses] {
+            let observing = pauses.clone().observe(Arc::clone(registry.clock()));
+            tasks.spawn("dns-pauses", TaskPolicy::Expendable, observing);
+        }
+        let short_pauses = resolver.forwarder.short_pauses.clone();
+        tasks.spawn(
+            "dns-recovery",
+            TaskPolicy::Expendable,
+            short_pauses.recover_from_log(anonymous.clone()),
+        );
         let filters = FilterRequests::new(
             Arc::clone(&resolver.forwarder),
             resolver.gateway.clone(),
             registry.clone(),
+            anonymous,
         );
         tasks.spawn("dns-filters", TaskPolicy::Expendable, filters.run());
         Self(resolver)

@@ -3,22 +3,46 @@
 use std::{sync::Arc, time::Duration};
 
 use quorate_model::Clock;
+use quorate_registry::CallerRegistry;
 use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout_at},
 };
 
-const TICK: Duration = Duration::from_secs(1);
+/// The times for one kind of pause.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Timing {
+    tick: Duration,
+    /// The time without a tick that counts as a pause.
+    pause_min: Duration,
+    /// The longest time for which queries are held.
+    recovery_max: Duration,
+}
 
-/// The time without a tick that counts as a pause. After a shorter pause, a member that was current is still ready.
-pub(crate) const PAUSE_MIN: Duration = Duration::from_secs(3);
+/// After a shorter pause, a member that was current is still ready. The resolver of glibc waits 5 s for a response.
+pub(crate) const LONG: Timing = Timing {
+    tick: Duration::from_secs(1),
+    pause_min: Duration::from_secs(3),
+    recovery_max: Duration::from_secs(4),
+};
 
-/// The longest time for which queries are held. The resolver of glibc waits 5 s for a response.
-const RECOVERY_MAX: Duration = Duration::from_secs(4);
+/// A shorter pause cannot be told from a wait for the processor: a CPU quota has periods of 100 ms. The least patient
+/// clients give up after a second.
+pub(crate) const SHORT: Timing = Timing {
+    tick: Duration::from_millis(100),
+    pause_min: Duration::from_millis(250),
+    recovery_max: Duration::from_millis(800),
+};
+
+/// The interval at which a member that has resumed reads its staleness.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Cheap to clone.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Pauses(watch::Sender<State>);
+#[derive(Debug, Clone)]
+pub(crate) struct Pauses {
+    timing: Timing,
+    state: watch::Sender<State>,
+}
 
 #[derive(Debug, Default)]
 struct State {
@@ -28,11 +52,32 @@ struct State {
 }
 
 impl Pauses {
+    pub(crate) fn new(timing: Timing) -> Self {
+        let state = watch::Sender::default();
+        Self { timing, state }
+    }
+
+    /// Ends each recovery when the member has caught up, or is no longer ready and so asks a voter. Never returns.
+    pub(crate) async fn recover_from_log(self, registry: CallerRegistry) {
+        let mut last_end = None;
+        loop {
+            let resumed_at = self.wait_for_next(last_end).await;
+            while resumed_at.elapsed() < self.timing.recovery_max
+                && registry.is_ready()
+                && !has_caught_up(&registry, resumed_at)
+            {
+                sleep(POLL_INTERVAL).await;
+            }
+            self.end_recovery(resumed_at);
+            last_end = Some(resumed_at);
+        }
+    }
+
     /// Never returns.
     pub(crate) async fn observe(self, clock: Arc<dyn Clock>) {
         loop {
             self.note_running(&*clock);
-            sleep(TICK).await;
+            sleep(self.timing.tick).await;
         }
     }
 
@@ -41,11 +86,11 @@ impl Pauses {
         let Some(resumed_at) = self.note_running(clock) else {
             return Duration::ZERO;
         };
-        let (mut changes, started) = (self.0.subscribe(), Instant::now());
+        let (mut changes, started) = (self.state.subscribe(), Instant::now());
         // Boxed, so that the usual query does not move the memory for it.
         drop(
             Box::pin(timeout_at(
-                resumed_at + RECOVERY_MAX,
+                resumed_at + self.timing.recovery_max,
                 changes.wait_for(|it| !it.is_recovering),
             ))
             .await,
@@ -57,12 +102,12 @@ impl Pauses {
     /// suspended.
     fn note_running(&self, clock: &dyn Clock) -> Option<Instant> {
         let mut resumed_at = None;
-        self.0.send_if_modified(|state| {
+        self.state.send_if_modified(|state| {
             let now = clock.now();
             let has_paused = state
                 .running_at
                 .replace(now)
-                .is_none_or(|at| now.saturating_sub(at) > PAUSE_MIN);
+                .is_none_or(|at| now.saturating_sub(at) > self.timing.pause_min);
             if has_paused {
                 (state.last_end, state.is_recovering) = (Some(Instant::now()), true);
             }
@@ -74,20 +119,26 @@ impl Pauses {
 
     /// Waits until [`Self::last_end`] differs from `last_end`, and returns the new time.
     pub(crate) async fn wait_for_next(&self, last_end: Option<Instant>) -> Instant {
-        drop(self.0.subscribe().wait_for(|it| it.last_end != last_end).await);
+        drop(self.state.subscribe().wait_for(|it| it.last_end != last_end).await);
         self.last_end().expect("a pause has ended")
     }
 
     /// Releases the queries, unless a further pause has followed.
     pub(crate) fn end_recovery(&self, resumed_at: Instant) {
-        self.0
+        self.state
             .send_modify(|state| state.is_recovering &= state.last_end != Some(resumed_at));
     }
 
     /// The end of the last pause on the clock of the runtime, on which earlier times may still look recent.
     pub(crate) fn last_end(&self) -> Option<Instant> {
-        self.0.borrow().last_end
+        self.state.borrow().last_end
     }
+}
+
+/// Whether this member has all writes from before `resumed_at`. Its measurement may begin before a tick notices the pause.
+pub(crate) fn has_caught_up(registry: &CallerRegistry, resumed_at: Instant) -> bool {
+    let staleness_max = resumed_at.elapsed() + SHORT.tick;
+    registry.status().header.staleness.is_some_and(|it| it < staleness_max)
 }
 
 #[cfg(test)]
@@ -109,17 +160,17 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn queries_are_held_after_the_start_and_after_missing_ticks_until_the_recovery_ends() {
-        let pauses = Pauses::default();
-        let hold = async |tick: u32| pauses.hold(&StoppedClock(tick * TICK)).await;
-        assert_eq!([hold(0).await, hold(2).await], [RECOVERY_MAX, Duration::ZERO]);
+        let pauses = Pauses::new(LONG);
+        let hold = async |tick: u32| pauses.hold(&StoppedClock(tick * LONG.tick)).await;
+        assert_eq!([hold(0).await, hold(2).await], [LONG.recovery_max, Duration::ZERO]);
         let started_at = pauses.wait_for_next(None).await;
         let recovering = async {
             let resumed_at = pauses.wait_for_next(Some(started_at)).await;
             pauses.end_recovery(started_at);
-            sleep(TICK).await;
+            sleep(LONG.tick).await;
             pauses.end_recovery(resumed_at);
         };
-        assert_eq!(tokio::join!(hold(60), recovering).0, TICK);
+        assert_eq!(tokio::join!(hold(60), recovering).0, LONG.tick);
         assert_eq!(hold(61).await, Duration::ZERO);
     }
 }

@@ -188,10 +188,7 @@ impl Resolver {
             Admission::Granted(permits) => permits,
             Admission::Unsorted(query) => sort(query)?,
         };
-        let (queue, held_for) = (
-            permits.queue,
-            self.forwarder.pauses.hold(&**call.registry().clock()).await,
-        );
+        let (queue, held_for) = (permits.queue, self.forwarder.hold(call.registry()).await);
         if !held_for.is_zero() {
             call.next_step();
         }

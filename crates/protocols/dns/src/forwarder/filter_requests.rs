@@ -15,14 +15,14 @@ use futures::{
 };
 use quorate_gateway::{ClientConnection, Credentials, Error, Gateway};
 use quorate_model::MemberId;
-use quorate_registry::{CallerRegistry, MemberRole, Registry, RequestSource};
+use quorate_registry::{CallerRegistry, MemberRole, Registry};
 use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout},
 };
 
 use super::{CHECK_INTERVAL, Forwarder, PAUSE_FACTOR, TIMEOUT};
-use crate::{instance_filter, pauses::PAUSE_MIN, resolver::SYNCHRONIZE};
+use crate::{instance_filter, pauses::has_caught_up, resolver::SYNCHRONIZE};
 
 /// The shortest pause between two filters. Each filter makes the voter visit all instances.
 const FILTER_PAUSE: Duration = Duration::from_millis(1_500);
@@ -45,8 +45,12 @@ pub(crate) struct FilterRequests {
 }
 
 impl FilterRequests {
-    pub(crate) fn new(forwarder: Arc<Forwarder>, gateway: Gateway, registry: Registry) -> Self {
-        let anonymous = registry.on_behalf_of(registry.authenticate(None, RequestSource::default()));
+    pub(crate) fn new(
+        forwarder: Arc<Forwarder>,
+        gateway: Gateway,
+        registry: Registry,
+        anonymous: CallerRegistry,
+    ) -> Self {
         Self {
             forwarder,
             gateway,
@@ -63,7 +67,7 @@ impl FilterRequests {
             let requesting = async {
                 let pause = tokio::select! {
                     biased;
-                    () = self.wait_until_current() => Duration::ZERO,
+                    () = self.wait_until_current(resumed_at) => Duration::ZERO,
                     (pause, ()) = join(self.request_first(), self.wait_for_peer(None, CONTACT_WAIT)) => pause,
                 };
                 pauses.end_recovery(resumed_at);
@@ -79,15 +83,8 @@ impl FilterRequests {
     }
 
     /// Right after a pause, the readiness is outdated.
-    async fn wait_until_current(&self) {
-        let is_recent = || {
-            self.anonymous
-                .status()
-                .header
-                .staleness
-                .is_some_and(|time| time < PAUSE_MIN)
-        };
-        while !(self.anonymous.is_ready() && is_recent()) {
+    async fn wait_until_current(&self, resumed_at: Instant) {
+        while !(self.anonymous.is_ready() && has_caught_up(&self.anonymous, resumed_at)) {
             sleep(CHECK_INTERVAL).await;
         }
     }
