@@ -18,6 +18,7 @@ mod programs;
 mod queries;
 mod races;
 mod recognized_errors;
+mod renames;
 mod script;
 mod services;
 pub(crate) mod sessions;

@@ -5,7 +5,7 @@ use std::cell::Cell;
 use futures::future::join_all;
 use serde_json::json;
 
-use super::{api, put, put_ok, register, start};
+use super::{api, put, put_ok, register, sessions, start};
 use crate::http::client::HttpApi;
 
 /// The hosts that change their service at the same time, so that the member applies entries during other requests.
@@ -70,6 +70,23 @@ async fn service_stays_on_its_node_while_it_is_renamed() {
             }
         };
         tokio::join!(rename, read);
+    })
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "long: clusters"]
+async fn session_finds_its_check_while_the_service_is_renamed() {
+    on_each_host(async |api, id| {
+        let check = json!({ "CheckID": id, "TTL": "1h", "Status": "passing" });
+        let named = |round: usize| json!({ "Name": format!("web-{}", round % 2), "ID": id, "Check": check });
+        register(&api, named(0)).await;
+        for round in 1..ROUNDS {
+            tokio::join!(
+                register(&api, named(round)),
+                sessions::create(&api, json!({ "Checks": [id] }))
+            );
+        }
     })
     .await;
 }

@@ -156,30 +156,3 @@ async fn datacenter_has_the_configured_name() {
     );
     assert_eq!(api.get("/v1/catalog/nodes?dc=dc1").await.status, 500);
 }
-
-#[tokio::test]
-async fn checks_and_maintenance_outlast_a_new_name() {
-    let cluster = start(1, "").await;
-    let api = api(&cluster, 1);
-    let count_passing_as = async |name: &str| {
-        let check = json!({ "TTL": "1h", "Status": "passing" });
-        register(&api, json!({ "Name": name, "ID": "a", "Port": 80, "Check": check })).await;
-        passing(&api, name).await.len()
-    };
-    assert_eq!(count_passing_as("web").await, 1);
-    let extra = json!({ "Name": "extra", "ServiceID": "a", "TTL": "2h" });
-    for (begin, end) in [
-        (
-            "service/maintenance/a?enable=true",
-            "service/maintenance/a?enable=false",
-        ),
-        ("maintenance?enable=true", "maintenance?enable=false"),
-        ("check/fail/service:a", "check/pass/service:a"),
-        ("check/register", "check/pass/extra"),
-    ] {
-        put_ok(&api, &format!("/v1/agent/{begin}"), &extra).await;
-        assert_eq!(count_passing_as("shop").await, 0, "{begin}");
-        put_ok(&api, &format!("/v1/agent/{end}"), "").await;
-        assert_eq!(count_passing_as("web").await, 1, "{end}");
-    }
-}

@@ -24,7 +24,7 @@ async fn acquire(api: &HttpApi, key: &str, id: &str) -> bool {
     write(api, "PUT", &format!("{key}?acquire={id}"), "held").await
 }
 
-async fn renew(api: &HttpApi, id: &str) -> u16 {
+pub(super) async fn renew(api: &HttpApi, id: &str) -> u16 {
     put(api, &format!("/v1/session/renew/{id}"), "").await.0
 }
 

@@ -92,11 +92,22 @@ pub(crate) fn single(mut found: Vec<ResolvedInstance>) -> Result<Option<Resolved
 
 /// The services on a node, and its record, that have a check with this id, regardless of permissions.
 pub(crate) fn check_on(call: &Call, view: &View, node: &str, id: &str) -> Vec<InstanceKey> {
+    let mut found = keys(call, |entries| &entries.checks, id, Some(node));
+    found.extend(record_with_check(view, node, id));
+    found
+}
+
+/// The same, with the services that have lost the check after the view.
+pub(crate) fn check_on_since(call: &Call, view: &View, node: &str, id: &str) -> Vec<InstanceKey> {
+    let (record, entries) = (record_with_check(view, node, id), call.shared.index.entries());
+    let services = entries.checks.get_since(view.0.revision(), id, Some(node));
+    services.cloned().chain(record).collect()
+}
+
+fn record_with_check(view: &View, node: &str, id: &str) -> Option<InstanceKey> {
     let name = checks::name("", id);
     let has_check = |record: &ResolvedInstance| record.spec().checks().iter().any(|check| check.name.as_str() == name);
-    let mut found = keys(call, |entries| &entries.checks, id, Some(node));
-    found.extend(view.record(node).filter(has_check).map(|record| record.key().clone()));
-    found
+    view.record(node).filter(has_check).map(|record| record.key().clone())
 }
 
 /// The services on a node in the order of their ids, regardless of permissions: all, or those with one id.

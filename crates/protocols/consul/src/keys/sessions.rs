@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::response::{IntoResponse as _, Response};
 use quorate_consul_mapping::attributes::{Attributes, NODES, ServiceId};
-use quorate_model::{ResolvedInstance, keys::ConsulSessionId};
+use quorate_model::{ResolvedInstance, Revision, keys::ConsulSessionId};
 use quorate_registry::Error;
 use quorate_state::{ConsulSession, Dependency, LeaseRecord, Rejection};
 use serde::Serialize;
@@ -32,6 +32,19 @@ use crate::{
 
 const MISSING_NODE: &str = "Missing node registration";
 
+/// The attempts to create a session. Each further attempt needs a further replacement of an instance.
+const ATTEMPTS_MAX: usize = 16;
+
+/// A dependency of a new session.
+#[derive(Debug, PartialEq, Eq)]
+struct Requirement {
+    dependency: Dependency,
+    /// Tells the instance from a later instance with the same key.
+    create_revision: Revision,
+    /// The response if the dependency does not hold.
+    error: String,
+}
+
 /// A session in a response.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -54,28 +67,34 @@ pub(crate) async fn create(call: Arc<Call>) -> Result<Response, Refusal> {
     };
     let request = SessionRequest::parse(fields, &call.agent)?;
     call.check_scope()?;
-    let (dependencies, failures): (_, Vec<String>) = dependencies(&call, &request).await?.into_iter().unzip();
-    let session = ConsulSession {
-        description: json!(request.description).to_string(),
-        node: request.node,
-        ttl: request.ttl,
-        deletes_keys: request.deletes_keys,
-        dependencies,
-    };
-    session.check_size()?;
-    let (nonce, time) = (call.new_incarnation(), call.admitted.next_step());
-    match (call.registry().create_session(nonce, session, request.lock_delay, time)).await {
-        Ok(id) => short_response(&call, &json!({ "ID": id.to_string() })),
-        Err(Error::Rejected(Rejection::ConditionFailed { index })) => {
-            let text = (0..).zip(failures).find(|(position, _)| *position == index);
-            Err(Refusal::internal(text.unwrap_or_default().1))
+    let mut required = requirements(&call, &request).await?;
+    for _ in 0..ATTEMPTS_MAX {
+        let session = ConsulSession {
+            description: json!(request.description).to_string(),
+            node: request.node.clone(),
+            ttl: request.ttl,
+            deletes_keys: request.deletes_keys,
+            dependencies: required.iter().map(|it| it.dependency.clone()).collect(),
+        };
+        session.check_size()?;
+        let (nonce, time) = (call.new_incarnation(), call.admitted.next_step());
+        let index = match (call.registry().create_session(nonce, session, request.lock_delay, time)).await {
+            Ok(id) => return short_response(&call, &json!({ "ID": id.to_string() })),
+            Err(Error::Rejected(Rejection::ConditionFailed { index })) => index,
+            Err(error) => return Err(error.into()),
+        };
+        let failed = (0..).zip(required).find(|(position, _)| *position == index);
+        // A new name of its service may have moved the check to another instance.
+        required = requirements(&call, &request).await?;
+        if let Some((_, failed)) = failed.filter(|(_, failed)| required.contains(failed)) {
+            return Err(Refusal::internal(failed.error));
         }
-        Err(error) => Err(error.into()),
     }
+    Err(Refusal::internal("The services of the checks keep changing: try again"))
 }
 
-/// Finds the node and the checks. The state machine judges them; each comes with the error for its failure.
-async fn dependencies(call: &Call, request: &SessionRequest) -> Result<Vec<(Dependency, String)>, Refusal> {
+/// Finds the node and the checks. The state machine judges them.
+async fn requirements(call: &Call, request: &SessionRequest) -> Result<Vec<Requirement>, Refusal> {
     let (node, ids) = (&request.node, request.description.check_ids());
     let is_own_node = node.eq_ignore_ascii_case(&call.agent);
     // Agents do not fail, so their check needs no dependency.
@@ -92,25 +111,29 @@ async fn dependencies(call: &Call, request: &SessionRequest) -> Result<Vec<(Depe
     let mut found = Vec::new();
     for id in ids {
         match find_check(call, &view, node, id) {
-            Some(dependency) => found.push((dependency, format!("Check '{id}' is in critical state"))),
+            Some(requirement) => found.push(requirement),
             None if id == AGENT_HEALTH && external.is_none() => {}
             None => return Err(Refusal::internal(format!("Missing check '{id}' registration"))),
         }
     }
     found.extend(external.map(|record| {
-        let exists = Dependency {
+        let dependency = Dependency {
             instance: record.key().clone(),
             check: None,
             needs_live_lease: false,
         };
-        (exists, MISSING_NODE.to_owned())
+        Requirement {
+            dependency,
+            create_revision: record.create_revision(),
+            error: MISSING_NODE.to_owned(),
+        }
     }));
     Ok(found)
 }
 
 /// The check of the node, or of a service on it that the client may read. Its own services come first.
-fn find_check(call: &Call, view: &View, node: &str, id: &str) -> Option<Dependency> {
-    let mut keys = lookup::check_on(call, view, node, id);
+fn find_check(call: &Call, view: &View, node: &str, id: &str) -> Option<Requirement> {
+    let mut keys = lookup::check_on_since(call, view, node, id);
     keys.sort_by_key(|key| !view.may_change(key));
     let mut instances = keys.iter().filter_map(|key| {
         if key.namespace == *NODES {
@@ -122,10 +145,15 @@ fn find_check(call: &Call, view: &View, node: &str, id: &str) -> Option<Dependen
     instances.find_map(|instance: ResolvedInstance| {
         let name = checks::name(&ServiceId::of(&instance).id, id);
         let check = instance.spec().checks().iter().find(|it| it.name.as_str() == name)?;
-        Some(Dependency {
+        let dependency = Dependency {
             instance: instance.key().clone(),
             check: Some(check.name.clone()),
             needs_live_lease: Attributes::of(&instance)?.has_ttl(&name),
+        };
+        Some(Requirement {
+            dependency,
+            create_revision: instance.create_revision(),
+            error: format!("Check '{id}' is in critical state"),
         })
     })
 }

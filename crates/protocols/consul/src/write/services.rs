@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use http::StatusCode;
 use quorate_consul_mapping::attributes::{Attributes, ServiceId};
-use quorate_model::{Address, InstanceKey, Port};
+use quorate_model::{Address, InstanceKey, OverrideKind, Port, ResolvedInstance};
 
 use super::{
     edit::Edit,
@@ -83,6 +84,7 @@ pub(super) async fn put(
     replaced.retain(|instance| *instance.key() != key && Attributes::of(instance).is_some());
     let mut before = plan.view.0.instance(&key);
     if let (None, Some(renamed)) = (&before, replaced.first()) {
+        check_no_override(renamed)?;
         // As in Consul, the checks and the maintenance belong to the id.
         edit = plan.edit(renamed).await?;
         edit.availability = maintenance::inherited(renamed);
@@ -113,6 +115,19 @@ pub(super) async fn put(
         plan.remove(instance);
     }
     Ok(())
+}
+
+/// An override names the service, and only an operator may move the override. A zone-out stays true under any name.
+fn check_no_override(renamed: &ResolvedInstance) -> Result<(), Refusal> {
+    if renamed.overrides().iter().all(|kind| kind == OverrideKind::ZoneOut) {
+        return Ok(());
+    }
+    let text = format!(
+        "An override applies to {}, and would not apply under a new name: keep the name, or ask an operator to clear \
+         the override (`quorate override list`)",
+        renamed.key()
+    );
+    Err(Refusal::new(StatusCode::CONFLICT, text))
 }
 
 pub(crate) async fn deregister(call: Arc<Call>) -> Result<(), Refusal> {

@@ -1,0 +1,107 @@
+//! Registrations that give the id of a service a new name.
+
+use serde_json::{Value, json};
+
+use super::{REGISTER, api, passing, put, put_ok, register, sessions, start};
+use crate::http::client::HttpApi;
+
+const HOST: [u8; 4] = [127, 0, 0, 71];
+
+/// The native id of the service of that host.
+const ID: &str = "127.0.0.71:a";
+
+fn named(name: &str) -> Value {
+    let check = json!({ "TTL": "1h", "Status": "passing" });
+    json!({ "Name": name, "ID": "a", "Port": 80, "Locality": { "Zone": "east" }, "Check": check })
+}
+
+async fn count_passing_as(api: &HttpApi, name: &str) -> usize {
+    register(api, named(name)).await;
+    passing(api, name).await.len()
+}
+
+#[tokio::test]
+async fn checks_and_maintenance_outlast_a_new_name() {
+    let cluster = start(1, "").await;
+    let api = api(&cluster, 1);
+    assert_eq!(count_passing_as(&api, "web").await, 1);
+    let extra = json!({ "Name": "extra", "ServiceID": "a", "TTL": "2h" });
+    for (begin, end) in [
+        (
+            "service/maintenance/a?enable=true",
+            "service/maintenance/a?enable=false",
+        ),
+        ("maintenance?enable=true", "maintenance?enable=false"),
+        ("check/fail/service:a", "check/pass/service:a"),
+        ("check/register", "check/pass/extra"),
+    ] {
+        put_ok(&api, &format!("/v1/agent/{begin}"), &extra).await;
+        assert_eq!(count_passing_as(&api, "shop").await, 0, "{begin}");
+        put_ok(&api, &format!("/v1/agent/{end}"), "").await;
+        assert_eq!(count_passing_as(&api, "web").await, 1, "{end}");
+    }
+}
+
+#[tokio::test]
+async fn drain_outlasts_a_new_name() {
+    let cluster = start(1, "").await;
+    let api = api(&cluster, 1).with_source(HOST);
+    for (command, expected) in [
+        (&["drain"][..], "draining"),
+        (&["drain", "--for=1h"], "disabled"),
+        (&["disable"], "disabled"),
+    ] {
+        assert_eq!(count_passing_as(&api, "web").await, 1);
+        cluster.run_ok(&[command, &["web", "--id", ID]].concat()).await;
+        assert_eq!(count_passing_as(&api, "shop").await, 0, "{command:?}");
+        let listed = cluster.run_ok(&["instances", "shop"]).await;
+        assert!(listed.contains(expected), "{command:?}: {listed}");
+        cluster.run_ok(&["enable", "shop", "--id", ID]).await;
+    }
+}
+
+#[tokio::test]
+async fn new_name_does_not_escape_an_override() {
+    let cluster = start(1, "").await;
+    let api = api(&cluster, 1).with_source(HOST);
+    let external = json!({ "Node": "127.0.0.71", "SkipNodeUpdate": true, "Address": "127.0.0.71", "Service": { "ID": "a", "Service": "shop" } });
+    for (set, cleared) in [("--disable", "--disable"), ("--weight=0", "--weight")] {
+        assert_eq!(count_passing_as(&api, "web").await, 1);
+        cluster
+            .run_ok(&["override", "set", "web", "--id", ID, set, "--reason=test"])
+            .await;
+        for (path, body) in [
+            (REGISTER, &named("shop")),
+            (REGISTER, &named("Web")),
+            ("/v1/catalog/register", &external),
+        ] {
+            let (status, text) = put(&api, path, body).await;
+            assert!(
+                status == 409 && text.contains("override"),
+                "{set} {body}: {status} {text}"
+            );
+        }
+        assert_eq!(api.get("/v1/agent/service/a").await.ok()["Service"], "web");
+        register(&api, named("web")).await;
+        cluster.run_ok(&["override", "clear", "web", "--id", ID, cleared]).await;
+        assert_eq!(count_passing_as(&api, "shop").await, 1);
+    }
+    cluster
+        .run_ok(&["override", "set", "--zone-out=east", "--reason=test"])
+        .await;
+    assert_eq!(count_passing_as(&api, "web").await, 0);
+}
+
+#[tokio::test]
+async fn new_name_ends_only_the_sessions_that_depend_on_the_checks() {
+    let cluster = start(1, "").await;
+    let api = api(&cluster, 1);
+    register(&api, named("web")).await;
+    let dependent = sessions::create(&api, json!({ "Checks": ["service:a"] })).await;
+    let independent = sessions::create(&api, json!({})).await;
+    for (name, expected) in [("web", 200), ("shop", 404)] {
+        register(&api, named(name)).await;
+        assert_eq!(sessions::renew(&api, &dependent).await, expected, "{name}");
+        assert_eq!(sessions::renew(&api, &independent).await, 200, "{name}");
+    }
+}
