@@ -48,7 +48,8 @@ pub(crate) struct Pauses {
 struct State {
     running_at: Option<Duration>,
     last_end: Option<Instant>,
-    is_recovering: bool,
+    /// The end of the last pause from which the member has recovered.
+    recovered: Option<Instant>,
 }
 
 impl Pauses {
@@ -91,7 +92,7 @@ impl Pauses {
         drop(
             Box::pin(timeout_at(
                 resumed_at + self.timing.recovery_max,
-                changes.wait_for(|it| !it.is_recovering),
+                changes.wait_for(|it| it.recovered >= Some(resumed_at)),
             ))
             .await,
         );
@@ -109,9 +110,9 @@ impl Pauses {
                 .replace(now)
                 .is_none_or(|at| now.saturating_sub(at) > self.timing.pause_min);
             if has_paused {
-                (state.last_end, state.is_recovering) = (Some(Instant::now()), true);
+                state.last_end = Some(Instant::now());
             }
-            resumed_at = state.last_end.filter(|_| state.is_recovering);
+            resumed_at = state.last_end.filter(|_| state.recovered < state.last_end);
             has_paused
         });
         resumed_at
@@ -123,10 +124,9 @@ impl Pauses {
         self.last_end().expect("a pause has ended")
     }
 
-    /// Releases the queries, unless a further pause has followed.
+    /// Releases the queries that arrived before the next pause.
     pub(crate) fn end_recovery(&self, resumed_at: Instant) {
-        self.state
-            .send_modify(|state| state.is_recovering &= state.last_end != Some(resumed_at));
+        self.state.send_modify(|state| state.recovered = Some(resumed_at));
     }
 
     /// The end of the last pause on the clock of the runtime, on which earlier times may still look recent.
@@ -172,5 +172,18 @@ mod tests {
         };
         assert_eq!(tokio::join!(hold(60), recovering).0, LONG.tick);
         assert_eq!(hold(61).await, Duration::ZERO);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn further_pause_does_not_delay_an_earlier_query() {
+        let pauses = Pauses::new(SHORT);
+        let recovering = async {
+            let resumed_at = pauses.wait_for_next(None).await;
+            sleep(SHORT.tick).await;
+            assert!(pauses.note_running(&StoppedClock(2 * SHORT.pause_min)) > Some(resumed_at));
+            pauses.end_recovery(resumed_at);
+        };
+        let holding = pauses.hold(&StoppedClock(Duration::ZERO));
+        assert_eq!(tokio::join!(holding, recovering).0, SHORT.tick);
     }
 }
