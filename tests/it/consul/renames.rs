@@ -12,7 +12,8 @@ const ID: &str = "127.0.0.71:a";
 
 fn named(name: &str) -> Value {
     let check = json!({ "TTL": "1h", "Status": "passing" });
-    json!({ "Name": name, "ID": "a", "Port": 80, "Locality": { "Zone": "east" }, "Check": check })
+    let (locality, meta) = (json!({ "Zone": "east" }), json!({ "version": "1.0.0" }));
+    json!({ "Name": name, "ID": "a", "Port": 80, "Locality": locality, "Meta": meta, "Check": check })
 }
 
 async fn count_passing_as(api: &HttpApi, name: &str) -> usize {
@@ -64,12 +65,19 @@ async fn drain_outlasts_a_new_name() {
 async fn new_name_does_not_escape_an_override() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1).with_source(HOST);
-    let external = json!({ "Node": "127.0.0.71", "SkipNodeUpdate": true, "Address": "127.0.0.71", "Service": { "ID": "a", "Service": "shop" } });
-    for (set, cleared) in [("--disable", "--disable"), ("--weight=0", "--weight")] {
+    let service =
+        json!({ "ID": "a", "Service": "shop", "Locality": { "Zone": "east" }, "Meta": { "version": "1.0.0" } });
+    let external = json!({ "Node": "127.0.0.71", "Address": "127.0.0.71", "Service": service });
+    let run = async |line: String| cluster.run_ok(&line.split(' ').collect::<Vec<_>>()).await;
+    for set in [
+        &format!("--id={ID} --disable"),
+        &format!("--id={ID} --weight=0"),
+        "--zone-out=east",
+        "--version=1.0.0 --disable",
+    ] {
+        let cleared = set.trim_end_matches("=0");
         assert_eq!(count_passing_as(&api, "web").await, 1);
-        cluster
-            .run_ok(&["override", "set", "web", "--id", ID, set, "--reason=test"])
-            .await;
+        run(format!("override set web {set} --reason=test")).await;
         for (path, body) in [
             (REGISTER, &named("shop")),
             (REGISTER, &named("Web")),
@@ -83,13 +91,18 @@ async fn new_name_does_not_escape_an_override() {
         }
         assert_eq!(api.get("/v1/agent/service/a").await.ok()["Service"], "web");
         register(&api, named("web")).await;
-        cluster.run_ok(&["override", "clear", "web", "--id", ID, cleared]).await;
-        assert_eq!(count_passing_as(&api, "shop").await, 1);
+        run(format!("override set shop {set} --reason=test")).await;
+        register(&api, named("shop")).await;
+        run(format!("override clear web {cleared}")).await;
+        run(format!("override clear shop {cleared}")).await;
     }
-    cluster
-        .run_ok(&["override", "set", "--zone-out=east", "--reason=test"])
-        .await;
-    assert_eq!(count_passing_as(&api, "web").await, 0);
+    // The override of the old version would not apply under the old name either.
+    run("override set shop --version=1.0.0 --disable --reason=test".to_owned()).await;
+    let mut upgraded = named("web");
+    upgraded["Meta"]["version"] = json!("2.0.0");
+    register(&api, upgraded).await;
+    run("override set --zone-out=east --reason=test".to_owned()).await;
+    assert_eq!(count_passing_as(&api, "store").await, 0);
 }
 
 #[tokio::test]

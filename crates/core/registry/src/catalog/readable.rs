@@ -8,8 +8,9 @@ use std::{
 
 use async_recursion::async_recursion as boxed;
 use quorate_model::{
-    CheckName, Consistency, FeatureLevel, Filter, Incarnation, Include, InstanceKey, LeaseId, NamespaceName, Owner,
-    Permission, ReadableServices, ResolvedInstance, Revision, ServiceAction, ServiceKey, ServiceName,
+    CheckName, Consistency, FeatureLevel, Filter, Incarnation, Include, InstanceKey, InstanceSpec, LeaseId,
+    NamespaceName, Owner, Permission, ReadableServices, ResolvedInstance, Revision, ServiceAction, ServiceKey,
+    ServiceName,
     keys::{KeyAction, KeyPermission},
 };
 use quorate_state::{EffectiveStates, LeaseRecord, State};
@@ -175,6 +176,11 @@ impl ReadableCatalog {
             compute().effective_state(&instance)
         };
         Some(ResolvedInstance { instance, standing })
+    }
+
+    /// See [`State::escapes_override`].
+    pub fn escapes_override(&self, instance: &ResolvedInstance, spec: InstanceSpec, service: &ServiceKey) -> bool {
+        self.state.escapes_override(&instance.instance, spec, service)
     }
 
     /// The services with this name in any letter case.

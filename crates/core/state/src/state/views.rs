@@ -3,9 +3,9 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use quorate_model::{
-    AnyOverrideTarget, CheckName, FeatureLevel, Filter, GuardScope, Incarnation, Instance, InstanceKey, JoinNonce,
-    LeaseId, LogIndex, LogTime, MemberId, NamespaceName, OriginName, Override, Owner, ReadableServices, Revision,
-    ServiceKey, ServiceName, ServiceSettings, StateHash, ZoneName,
+    AnyOverrideTarget, CheckName, FeatureLevel, Filter, GuardScope, Incarnation, Instance, InstanceKey, InstanceSpec,
+    JoinNonce, LeaseId, LogIndex, LogTime, MemberId, NamespaceName, OriginName, Override, OverrideKind, Owner,
+    ReadableServices, Revision, ServiceKey, ServiceName, ServiceSettings, StateHash, ZoneName,
 };
 
 use super::{Cluster, State};
@@ -366,6 +366,19 @@ impl State {
             self.traffic.scale_of(service),
             self.log_time,
         )
+    }
+
+    /// Whether an override would apply to `instance` with `spec`, but no override with that effect would in `service`.
+    pub fn escapes_override(&self, instance: &Instance, spec: InstanceSpec, service: &ServiceKey) -> bool {
+        let mut parts = instance.clone().into_parts();
+        parts.spec = spec;
+        let changed = Instance::new(parts);
+        let traffic = self.traffic.derive(&changed, self.feature_level);
+        let changed = changed.with_traffic(traffic);
+        let [before, after] = [&instance.key().service_key(), service].map(|key| self.overrides.of_service(key));
+        let [had_weight, has_weight] =
+            [&before, &after].map(|it| it.effective_state(&changed).overrides.contains(OverrideKind::Weight));
+        (had_weight && !has_weight) || (before.disabling(&changed).is_some() && after.disabling(&changed).is_none())
     }
 
     /// Whether any service has standby or demoted copies.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use quorate_consul_mapping::attributes::{Attributes, ServiceId};
-use quorate_model::{Address, InstanceKey, OverrideKind, Port, ResolvedInstance};
+use quorate_model::{Address, InstanceKey, Port, ResolvedInstance};
 
 use super::{
     edit::Edit,
@@ -84,7 +84,6 @@ pub(super) async fn put(
     replaced.retain(|instance| *instance.key() != key && Attributes::of(instance).is_some());
     let mut before = plan.view.0.instance(&key);
     if let (None, Some(renamed)) = (&before, replaced.first()) {
-        check_no_override(renamed)?;
         // As in Consul, the checks and the maintenance belong to the id.
         edit = plan.edit(renamed).await?;
         edit.availability = maintenance::inherited(renamed);
@@ -110,6 +109,9 @@ pub(super) async fn put(
     if plan.view.node(node).is_in_maintenance() {
         maintenance::join_node(&mut edit, before.as_ref());
     }
+    if let Some(renamed) = before.filter(|before| *before.key() != key) {
+        check_overrides(plan, &renamed, &key, &edit)?;
+    }
     plan.store(&key, &edit)?;
     for instance in &replaced {
         plan.remove(instance);
@@ -117,14 +119,15 @@ pub(super) async fn put(
     Ok(())
 }
 
-/// An override names the service, and only an operator may move the override. A zone-out stays true under any name.
-fn check_no_override(renamed: &ResolvedInstance) -> Result<(), Refusal> {
-    if renamed.overrides().iter().all(|kind| kind == OverrideKind::ZoneOut) {
+/// An override names the service, and only an operator may set the override for the new name.
+fn check_overrides(plan: &Plan<'_>, renamed: &ResolvedInstance, key: &InstanceKey, edit: &Edit) -> Result<(), Refusal> {
+    let spec = edit.to_spec(plan.call.new_incarnation(), plan.view.0.feature_level())?;
+    if !plan.view.0.escapes_override(renamed, spec, &key.service_key()) {
         return Ok(());
     }
     let text = format!(
-        "An override applies to {}, and would not apply under a new name: keep the name, or ask an operator to clear \
-         the override (`quorate override list`)",
+        "An override applies to {}, but not to {key}: keep the name, or ask an operator to clear the override or to set \
+         it for the new name too (`quorate override list`)",
         renamed.key()
     );
     Err(Refusal::new(StatusCode::CONFLICT, text))
