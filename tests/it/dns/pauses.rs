@@ -1,7 +1,8 @@
 //! Queries that arrive while the process of a member is stopped.
 
-use std::time::Duration;
+use std::{fs, time::Duration};
 
+use rustix::net::sockopt::set_socket_recv_buffer_size;
 use tokio::time::sleep;
 
 use super::*;
@@ -44,13 +45,32 @@ async fn query_during_a_pause_of_a_member_omits_a_removed_instance() {
 }
 
 #[tokio::test]
-async fn member_that_cannot_catch_up_answers_after_a_short_pause() {
+#[ignore = "long: dns"]
+async fn member_that_cannot_catch_up_answers_all_queries_of_a_short_pause() {
     let cluster = start(3, "").await;
     register(&cluster, "web", "a", "10.0.0.1", 80, &[]).await;
-    DnsClient::of(&cluster, 3).wait_for(WEB, &["10.0.0.1"]).await;
+    let dns = DnsClient::of(&cluster, 3);
+    dns.wait_for(WEB, &["10.0.0.1"]).await;
+    let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    set_socket_recv_buffer_size(&socket, 4 << 20).unwrap();
+    // More queries than the share of one address, if the buffers of the kernel allow that.
+    let buffer_len = fs::read_to_string("/proc/sys/net/core/rmem_max").unwrap();
+    let count = (buffer_len.trim().parse::<usize>().unwrap() / 1_024).min(1_800);
     for member in 1..=3 {
         cluster.member(member).pause_and_wait().await;
     }
+    let message = query(WEB, RecordType::A).to_vec().unwrap();
+    for _ in 0..count {
+        socket.send_to(&message, dns.0).await.unwrap();
+    }
     sleep(Duration::from_millis(300)).await;
-    assert_eq!(ask_and_resume(&cluster, 3).await, ["10.0.0.1"]);
+    cluster.member(3).resume();
+    let mut buffer = [0; 512];
+    for received in 0..count {
+        let len = timeout(READY_WITHIN, socket.recv(&mut buffer)).await;
+        let len = len
+            .unwrap_or_else(|_| panic!("{received} of {count} responses"))
+            .unwrap();
+        assert_eq!(answers(&Message::from_vec(&buffer[..len]).unwrap()), ["10.0.0.1"]);
+    }
 }

@@ -29,6 +29,7 @@ mod templates;
 use std::sync::Arc;
 
 use quorate_gateway::Gateway;
+use quorate_model::Clock;
 use quorate_registry::{Registry, RequestSource, TaskPolicy, Tasks};
 use rand::rngs::StdRng;
 
@@ -70,7 +71,7 @@ pub struct Parts {
 
 /// Answers DNS queries. Cheap to clone.
 #[derive(Debug, Clone)]
-pub struct Dns(Arc<Resolver>);
+pub struct Dns(Arc<Resolver>, Arc<dyn Clock>);
 
 // === impl Dns ===
 
@@ -96,6 +97,6 @@ impl Dns {
             anonymous,
         );
         tasks.spawn("dns-filters", TaskPolicy::Expendable, filters.run());
-        Self(resolver)
+        Self(resolver, Arc::clone(registry.clock()))
     }
 }

@@ -9,6 +9,8 @@ use tokio::{
     time::{Instant, sleep, timeout_at},
 };
 
+use crate::server::CONCURRENT_QUERIES;
+
 /// The times for one kind of pause.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Timing {
@@ -34,8 +36,14 @@ pub(crate) const SHORT: Timing = Timing {
     recovery_max: Duration::from_millis(800),
 };
 
-/// The interval at which a member that has resumed reads its staleness.
+/// The interval at which a member that has resumed checks for progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The held queries stay within the share of one address.
+const HELD_MAX: usize = CONCURRENT_QUERIES / 2;
+
+/// How long further queries wait for released queries, which may be the slow queries of another address.
+const DRAIN_POLLS_MAX: usize = 25;
 
 /// Cheap to clone.
 #[derive(Debug, Clone)]
@@ -97,6 +105,16 @@ impl Pauses {
             .await,
         );
         started.elapsed()
+    }
+
+    /// During a recovery with too many `pending` queries, waits until most of them have their responses.
+    pub(crate) async fn wait_for_room(&self, clock: &dyn Clock, pending: impl Fn() -> usize) {
+        if pending() <= HELD_MAX || self.hold(clock).await.is_zero() {
+            return;
+        }
+        for _ in (0..DRAIN_POLLS_MAX).take_while(|_| pending() > HELD_MAX / 4) {
+            Box::pin(sleep(POLL_INTERVAL)).await;
+        }
     }
 
     /// Returns the start of a current recovery. Unlike the timers of the runtime, the clock runs while the machine is

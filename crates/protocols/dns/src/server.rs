@@ -40,9 +40,18 @@ pub struct Datagram {
 ///
 /// The caller must not wait for a client between two responses: other queries are in progress meanwhile.
 pub fn answer_datagrams<'a>(dns: &'a Dns, queries: BoxStream<'a, Datagram>) -> BoxStream<'a, Datagram> {
-    // Each query that has not begun has a reference.
-    let backlog = Arc::new(());
-    let responses = queries.map(move |query| {
+    // Each query has a reference to the backlog until it begins, and is pending until it ends.
+    let (backlog, pending) = (Arc::new(()), Arc::new(()));
+    // Further queries stay in the socket, as during the pause. The recovery from a long pause is too long for that.
+    let queries = queries.then(move |query| {
+        let (pending, Dns(resolver, clock)) = (Arc::clone(&pending), dns);
+        async move {
+            let pauses = &resolver.forwarder.short_pauses;
+            pauses.wait_for_room(&**clock, || Arc::strong_count(&pending)).await;
+            (query, pending)
+        }
+    });
+    let responses = queries.map(move |(query, pending)| {
         let backlog = Arc::clone(&backlog);
         async move {
             let pattern = || dns.0.forwarder.pattern_of(&query.bytes);
@@ -53,6 +62,7 @@ pub fn answer_datagrams<'a>(dns: &'a Dns, queries: BoxStream<'a, Datagram>) -> B
             drop(backlog);
             // Boxed, so that a dropped query does not move the memory for it.
             let bytes = Box::pin(dns.respond(&query.bytes, query.client, Place::Udp(admission))).await?;
+            drop(pending);
             Some(Datagram { bytes, ..query })
         }
     });
