@@ -11,7 +11,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::{address, api, passing, put_ok, register, start, wait_passing};
+use super::{address, api, passing, put_ok, register, sessions, start, wait_passing};
 use crate::http::client::HttpApi;
 
 #[tokio::test]
@@ -218,4 +218,27 @@ async fn initial_status_does_not_revive_a_critical_check() {
     .await;
     put_ok(&api, "/v1/agent/check/pass/service:expired", "").await;
     assert_eq!(passing(&api, "shop").await, ["expired"]);
+}
+
+#[tokio::test]
+async fn unchanged_probe_keeps_its_status_and_its_sessions_in_a_new_generation() {
+    let cluster = start(1, "").await;
+    let api = api(&cluster, 1);
+    let open = address(&cluster, 1).to_string();
+    let service = |name: &str, ttl: &str, target: &str| {
+        let probe = json!({ "CheckID": "probe", "TCP": target, "Interval": "2s" });
+        json!({ "Name": name, "ID": "a", "Port": 80, "Checks": [probe, { "TTL": ttl, "Status": "passing" }] })
+    };
+    register(&api, service("web", "1h", &open)).await;
+    wait_passing(&api, "web", &["a"]).await;
+    let session = sessions::create(&api, json!({ "Checks": ["probe"] })).await;
+    // Another TTL needs another lease.
+    for ttl in ["2h", "2h", "1h"] {
+        register(&api, service("web", ttl, &open)).await;
+        assert_eq!(sessions::renew(&api, &session).await, 200, "{ttl}");
+    }
+    register(&api, service("shop", "1h", &open)).await;
+    assert_eq!(passing(&api, "shop").await, ["a"]);
+    register(&api, service("web", "1h", "127.0.0.1:1")).await;
+    assert_eq!(passing(&api, "web").await, [""; 0]);
 }

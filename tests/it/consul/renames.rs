@@ -77,7 +77,7 @@ async fn new_name_does_not_escape_an_override() {
     ] {
         let cleared = set.trim_end_matches("=0");
         assert_eq!(count_passing_as(&api, "web").await, 1);
-        run(format!("override set web {set} --reason=test")).await;
+        run(format!("override set web {set} --reason=test --force")).await;
         for (path, body) in [
             (REGISTER, &named("shop")),
             (REGISTER, &named("Web")),
@@ -91,17 +91,17 @@ async fn new_name_does_not_escape_an_override() {
         }
         assert_eq!(api.get("/v1/agent/service/a").await.ok()["Service"], "web");
         register(&api, named("web")).await;
-        run(format!("override set shop {set} --reason=test")).await;
+        run(format!("override set shop {set} --reason=test --force")).await;
         register(&api, named("shop")).await;
         run(format!("override clear web {cleared}")).await;
         run(format!("override clear shop {cleared}")).await;
     }
     // The override of the old version would not apply under the old name either.
-    run("override set shop --version=1.0.0 --disable --reason=test".to_owned()).await;
+    run("override set shop --version=1.0.0 --disable --reason=test --force".to_owned()).await;
     let mut upgraded = named("web");
     upgraded["Meta"]["version"] = json!("2.0.0");
     register(&api, upgraded).await;
-    run("override set --zone-out=east --reason=test".to_owned()).await;
+    run("override set --zone-out=east --reason=test --force".to_owned()).await;
     assert_eq!(count_passing_as(&api, "store").await, 0);
 }
 

@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     iter,
+    sync::Arc,
 };
 
 use quorate_consul_mapping::{
@@ -10,9 +11,9 @@ use quorate_consul_mapping::{
     names, tags,
 };
 use quorate_model::{
-    Address, Availability, Check, CheckOptions, Checks, Endpoint, FeatureLevel, Holder, Incarnation, InstanceSpec,
-    InvalidValue, LeaseTtl, Liveness, Locality, Metadata, ProtocolName, RemoveAfter, ResolvedInstance, SpecParts, Tags,
-    Verdict, Version, Weight, limits,
+    Address, Availability, Check, CheckOptions, Checks, Endpoint, FeatureLevel, Holder, Incarnation, Instance,
+    InstanceSpec, InvalidValue, LeaseTtl, Liveness, Locality, Metadata, ProtocolName, RemoveAfter, ResolvedInstance,
+    SpecParts, Tags, Verdict, Version, Weight, limits,
 };
 
 use crate::{
@@ -52,6 +53,8 @@ pub(super) struct Edit {
     pub(super) results: BTreeMap<String, (Verdict, String)>,
     /// The checks that clients see as critical. As in Consul, the `Status` of a repeated definition does not apply to them.
     critical: BTreeSet<String>,
+    /// The registration before the change.
+    before: Option<Arc<Instance>>,
     /// Whether a new generation has to start.
     pub(super) restarts: bool,
     /// The availability to set, if any.
@@ -91,6 +94,7 @@ impl Edit {
             },
             results: BTreeMap::new(),
             critical: BTreeSet::new(),
+            before: None,
             restarts: false,
             availability: None,
             has_options: false,
@@ -142,6 +146,7 @@ impl Edit {
             checks: checks.collect(),
             results: results.collect(),
             critical: critical.map(|(check, _)| check.name.to_string()).collect(),
+            before: Some(Arc::clone(&instance.instance)),
             attributes,
             ..Self::new(id, node_address)
         }
@@ -290,6 +295,24 @@ impl Edit {
         options
     }
 
+    /// The health with which an unchanged probe enters a new generation, so that its instance stays in responses.
+    fn continued_health(&self, check: &Check, target: &Target, incarnation: Incarnation) -> Option<Verdict> {
+        let before = self.before.as_ref().filter(|_| self.has_options)?;
+        let (old, state) = before
+            .checks()
+            .find(|(old, _)| old.name == check.name && old.probe == check.probe)?;
+        let probed = before
+            .spec()
+            .endpoints()
+            .as_slice()
+            .get(usize::from(old.endpoint.get()))?;
+        let is_same = endpoint((target, probed.protocol.clone())).is_ok_and(|it| it == *probed);
+        let is_needed = before.spec().holder().incarnation != Some(incarnation);
+        Verdict::try_from(state.health)
+            .ok()
+            .filter(|it| is_same && is_needed && *it != Verdict::Critical)
+    }
+
     /// The instance to register. Fails if it is invalid.
     pub(super) fn to_spec(&self, incarnation: Incarnation, level: FeatureLevel) -> Result<InstanceSpec, InvalidValue> {
         let mut targets = vec![self.endpoint.clone()];
@@ -300,12 +323,17 @@ impl Edit {
         for (check, options, target) in &self.checks {
             let index = target.as_ref().map_or(0, |target| find_or_add(&mut targets, target));
             let endpoint = index.try_into()?;
+            let mut options = self.with_deadlines(check, options);
+            let continued = target
+                .as_ref()
+                .and_then(|it| self.continued_health(check, it, incarnation));
+            options.initial = continued.or(options.initial);
             checks.push((
                 Check {
                     endpoint,
                     ..check.clone()
                 },
-                self.with_deadlines(check, options),
+                options,
             ));
         }
         let protocols = iter::once(self.protocol.clone()).chain(iter::repeat(optional(CHECK_PROTOCOL)?));
