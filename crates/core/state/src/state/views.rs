@@ -376,9 +376,10 @@ impl State {
         let traffic = self.traffic.derive(&changed, self.feature_level);
         let changed = changed.with_traffic(traffic);
         let [before, after] = [&instance.key().service_key(), service].map(|key| self.overrides.of_service(key));
-        let [had_weight, has_weight] =
+        let [weighted_before, weighted_after] =
             [&before, &after].map(|it| it.effective_state(&changed).overrides.contains(OverrideKind::Weight));
-        (had_weight && !has_weight) || (before.disabling(&changed).is_some() && after.disabling(&changed).is_none())
+        (weighted_before && !weighted_after)
+            || (before.disabling(&changed).is_some() && after.disabling(&changed).is_none())
     }
 
     /// Whether any service has standby or demoted copies.
