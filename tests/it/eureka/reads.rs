@@ -110,6 +110,9 @@ async fn each_xml_client_of_a_host_gets_a_refresh_after_a_restart_unless_its_hea
     let cluster = start(1).await;
     let (eureka, xml) = (Eureka::of(&cluster, 1), HttpApi::at(address(&cluster, 1)));
     eureka.register("a", json!({})).await;
+    // A log with a single registration has no removal that a restart could lose.
+    eureka.register("b", json!({})).await;
+    assert_eq!(eureka.status("DELETE", "apps/SHOP/b").await, 200);
     cluster.member(1).terminate().await;
     cluster.member(1).start();
     cluster.member(1).wait_ready().await;
