@@ -1,7 +1,8 @@
 //! Notices that the process has started or resumed. A member then knows neither whether it is behind, nor whom to ask.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
+use futures::{Stream, StreamExt as _, stream};
 use quorate_model::Clock;
 use quorate_registry::CallerRegistry;
 use tokio::{
@@ -41,6 +42,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The held queries stay within the share of one address.
 const HELD_MAX: usize = CONCURRENT_QUERIES / 2;
+
+/// The queries that wait behind the held queries: about as many as the socket has collected during the pause.
+const QUEUED_MAX: usize = 2_048;
 
 /// How long further queries wait for released queries, which may be the slow queries of another address.
 const DRAIN_POLLS_MAX: usize = 25;
@@ -107,8 +111,39 @@ impl Pauses {
         started.elapsed()
     }
 
+    /// Delays `queries` while too many are held. A query counts as pending until its reference is dropped.
+    ///
+    /// Reading never stops, because a full socket drops the queries of all addresses. Instead, a full queue passes its
+    /// oldest query on, to the limits for its address and its team.
+    pub(crate) fn queue<T>(
+        &self,
+        clock: &dyn Clock,
+        queries: impl Stream<Item = T> + Unpin,
+    ) -> impl Stream<Item = (T, Arc<()>)> {
+        let state = (queries.fuse(), VecDeque::new(), Arc::new(()));
+        stream::unfold(state, move |(mut queries, mut queued, pending)| async move {
+            let oldest = match queued.pop_front() {
+                Some(query) => query,
+                None => queries.next().await?,
+            };
+            let fill = async {
+                while queued.len() < QUEUED_MAX
+                    && let Some(query) = queries.next().await
+                {
+                    queued.push_back(query);
+                }
+            };
+            tokio::select! {
+                biased;
+                () = self.wait_for_room(clock, || Arc::strong_count(&pending)) => {}
+                () = fill => {}
+            }
+            Some(((oldest, Arc::clone(&pending)), (queries, queued, pending)))
+        })
+    }
+
     /// During a recovery with too many `pending` queries, waits until most of them have their responses.
-    pub(crate) async fn wait_for_room(&self, clock: &dyn Clock, pending: impl Fn() -> usize) {
+    async fn wait_for_room(&self, clock: &dyn Clock, pending: impl Fn() -> usize) {
         if pending() <= HELD_MAX || self.hold(clock).await.is_zero() {
             return;
         }
@@ -190,6 +225,18 @@ mod tests {
         };
         assert_eq!(tokio::join!(hold(60), recovering).0, LONG.tick);
         assert_eq!(hold(61).await, Duration::ZERO);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn flood_is_read_during_a_recovery_and_only_a_full_queue_passes_queries_on() {
+        for (count, at_once) in [(HELD_MAX + QUEUED_MAX, HELD_MAX), (10_000, 10_000 - QUEUED_MAX)] {
+            let (pauses, clock, started) = (Pauses::new(SHORT), StoppedClock(Duration::ZERO), Instant::now());
+            let socket = stream::iter(0..count).inspect(|_| assert_eq!(Instant::now(), started));
+            let queries = pauses.queue(&clock, socket.chain(stream::pending())).take(count);
+            let passed: Vec<_> = queries.map(|query| (query, Instant::now())).collect().await;
+            assert!(passed.iter().map(|((number, _), _)| *number).eq(0..count));
+            assert_eq!(passed.iter().filter(|(_, at)| *at == started).count(), at_once);
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -40,17 +40,10 @@ pub struct Datagram {
 ///
 /// The caller must not wait for a client between two responses: other queries are in progress meanwhile.
 pub fn answer_datagrams<'a>(dns: &'a Dns, queries: BoxStream<'a, Datagram>) -> BoxStream<'a, Datagram> {
-    // Each query has a reference to the backlog until it begins, and is pending until it ends.
-    let (backlog, pending) = (Arc::new(()), Arc::new(()));
-    // Further queries stay in the socket, as during the pause. The recovery from a long pause is too long for that.
-    let queries = queries.then(move |query| {
-        let (pending, Dns(resolver, clock)) = (Arc::clone(&pending), dns);
-        async move {
-            let pauses = &resolver.forwarder.short_pauses;
-            pauses.wait_for_room(&**clock, || Arc::strong_count(&pending)).await;
-            (query, pending)
-        }
-    });
+    // Each query that has not begun has a reference.
+    let backlog = Arc::new(());
+    // The recovery from a long pause is too long for a queue.
+    let queries = dns.0.forwarder.short_pauses.queue(&*dns.1, queries);
     let responses = queries.map(move |(query, pending)| {
         let backlog = Arc::clone(&backlog);
         async move {
