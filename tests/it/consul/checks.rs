@@ -238,7 +238,31 @@ async fn unchanged_probe_keeps_its_status_and_its_sessions_in_a_new_generation()
         assert_eq!(sessions::renew(&api, &session).await, 200, "{ttl}");
     }
     register(&api, service("shop", "1h", &open)).await;
-    assert_eq!(passing(&api, "shop").await, ["a"]);
-    register(&api, service("web", "1h", "127.0.0.1:1")).await;
-    assert_eq!(passing(&api, "web").await, [""; 0]);
+    wait_passing(&api, "shop", &["a"]).await;
+    register(&api, service("shop", "2h", "127.0.0.1:1")).await;
+    assert_eq!(passing(&api, "shop").await, [""; 0]);
+}
+
+#[tokio::test]
+async fn alternating_registrations_do_not_keep_a_dead_instance_passing() {
+    let cluster = start(1, "").await;
+    let api = api(&cluster, 1);
+    for variants in [
+        [("ttl", "1h", "2s"), ("ttl", "2h", "2s")],
+        [("pace", "1h", "2s"), ("pace", "1h", "1s")],
+        [("web", "1h", "2s"), ("shop", "1h", "2s")],
+    ] {
+        let (id, started) = (variants[0].0, Instant::now());
+        for (name, ttl, interval) in variants.into_iter().cycle() {
+            let probe =
+                json!({ "TCP": "127.0.0.1:1", "Interval": interval, "FailuresBeforeCritical": 3, "Status": "passing" });
+            let checks = json!([probe, { "TTL": ttl, "Status": "passing" }]);
+            register(&api, json!({ "Name": name, "ID": id, "Port": 80, "Checks": checks })).await;
+            if passing(&api, name).await.is_empty() {
+                break;
+            }
+            assert!(started.elapsed() < Duration::from_secs(60), "{variants:?}");
+            sleep(Duration::from_millis(500)).await;
+        }
+    }
 }

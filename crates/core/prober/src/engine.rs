@@ -132,6 +132,16 @@ impl<H: ProberHost> Engine<H> {
             }
         }
         let now = self.clock.now();
+        for id in changes.shortened {
+            if let Some(target) = self.targets.get_mut(id)
+                && let Stage::Waiting(due) = target.stage
+            {
+                let at = due.at.min(now + (self.random_delay)(probe_interval(target)));
+                self.schedule
+                    .remove(due, id, &target.target().instance.key().service_key());
+                schedule_probe(&mut self.schedule, id, target, at);
+            }
+        }
         for id in changes.added {
             if let Some(target) = self.targets.get_mut(id) {
                 // Targets that were added together are spread over the interval.

@@ -141,8 +141,11 @@ impl CheckTarget {
     /// The health that a new result is compared with: the last vote of this member or, without one, the combined health
     /// of the check.
     pub fn current_health(&self) -> Health {
-        let combined = self.instance.check_states()[self.check_index].health;
-        self.vote.map_or(combined, Health::from)
+        self.vote.map_or(self.combined_health(), Health::from)
+    }
+
+    fn combined_health(&self) -> Health {
+        self.instance.check_states()[self.check_index].health
     }
 
     /// Returns whether both targets are probed in the same way. Their results may differ.
@@ -151,5 +154,15 @@ impl CheckTarget {
             && self.check() == other.check()
             && self.options() == other.options()
             && self.endpoint() == other.endpoint()
+    }
+
+    /// Returns whether `next` lets traffic to the same endpoint continue without a result of its own. Earlier probes must
+    /// then still count, or repeated registrations could keep a dead instance healthy.
+    fn stays_healthy_as(&self, next: &Self) -> bool {
+        let is_healthy = |it: &Self| matches!(it.combined_health(), Health::Passing | Health::Warning);
+        is_healthy(self)
+            && is_healthy(next)
+            && self.check().probe == next.check().probe
+            && self.endpoint() == next.endpoint()
     }
 }

@@ -81,6 +81,8 @@ struct ServiceTargets {
 pub(crate) struct TargetChanges {
     pub(crate) removed: Vec<(TargetId, TargetState)>,
     pub(crate) added: Vec<TargetId>,
+    /// The targets that keep their state, but have a shorter interval.
+    pub(crate) shortened: Vec<TargetId>,
 }
 
 // === impl TargetState ===
@@ -111,8 +113,12 @@ impl TargetState {
         (Arc::clone(&self.service), self.index)
     }
 
-    /// Replaces the target with its newer version, which is probed in the same way.
+    /// Replaces the target with its newer version.
     fn update_target(&mut self, service: &Arc<[CheckTarget]>, index: usize) {
+        // A report for an earlier generation has no effect.
+        if self.target().instance.generation() != service[index].instance.generation() {
+            self.reported = None;
+        }
         (self.service, self.index) = (Arc::clone(service), index);
         let current = self.target().current_health();
         self.reported = self.reported.filter(|(verdict, _)| current != (*verdict).into());
@@ -126,7 +132,7 @@ impl Targets {
         self.states.get_mut(&id)
     }
 
-    /// Replaces the list. Targets that are probed in the same way as before keep their state.
+    /// Replaces the list. Targets that are probed in the same way as before, or stay healthy, keep their state.
     pub(crate) fn replace(&mut self, list: &TargetList) -> TargetChanges {
         let mut changes = TargetChanges::default();
         let services = std::mem::take(&mut self.services);
@@ -163,7 +169,7 @@ impl Targets {
         for (index, target) in targets.iter().enumerate() {
             let id = previous_ids.remove(&check_key(target));
             ids.push(match id {
-                Some(id) if self.update_state(id, targets, index) => id,
+                Some(id) if self.update_state(id, targets, index, changes) => id,
                 other => {
                     if let Some(id) = other {
                         self.remove(id, changes);
@@ -181,16 +187,26 @@ impl Targets {
         }
     }
 
-    /// Gives the state its new target if that is probed in the same way as the old one. Returns whether it is.
-    fn update_state(&mut self, id: TargetId, service: &Arc<[CheckTarget]>, index: usize) -> bool {
+    /// Gives the state its new target if earlier probes still count. Returns whether they do.
+    fn update_state(
+        &mut self,
+        id: TargetId,
+        service: &Arc<[CheckTarget]>,
+        index: usize,
+        changes: &mut TargetChanges,
+    ) -> bool {
         let Entry::Occupied(mut state) = self.states.entry(id) else {
             return false;
         };
-        let is_same_probe = state.get().target().is_same_probe(&service[index]);
-        if is_same_probe {
-            state.get_mut().update_target(service, index);
+        let (old, new) = (state.get().target(), &service[index]);
+        if !old.is_same_probe(new) && !old.stays_healthy_as(new) {
+            return false;
         }
-        is_same_probe
+        if new.check().pace.interval() < old.check().pace.interval() {
+            changes.shortened.push(id);
+        }
+        state.get_mut().update_target(service, index);
+        true
     }
 
     fn add(&mut self, state: TargetState, changes: &mut TargetChanges) -> TargetId {

@@ -122,9 +122,43 @@ async fn removed_target_is_neither_probed_nor_reported() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn new_generation_restarts_the_count() {
+async fn repeated_registrations_do_not_keep_a_dead_instance_healthy() {
+    for (behavior, changes_pace) in [(Refuse, false), (Hang, false), (Refuse, true), (Hang, true)] {
+        let failing = || Target::new(1, behavior).health(Health::Passing);
+        let mut rig = Rig::start(&[failing()]);
+        for second in 2..42 {
+            sleep(seconds(1)).await;
+            rig.set_targets(&[if changes_pace {
+                failing().timeout_and_interval(seconds(2), seconds(9 + second % 2))
+            } else {
+                failing().generation(second)
+            }]);
+        }
+        let (report, at) = rig.next_report().await;
+        assert_eq!(report.verdict, Verdict::Critical);
+        assert!(at <= seconds(40), "{at:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn shorter_interval_applies_at_once() {
+    let target = |interval| {
+        Target::new(1, Accept)
+            .health(Health::Passing)
+            .timeout_and_interval(seconds(1), seconds(interval))
+    };
+    let mut rig = Rig::start(&[target(60)]);
+    rig.wait_for_probes(1, 1).await;
+    sleep(seconds(1)).await;
+    rig.set_targets(&[target(2)]);
+    rig.expect_no_report_for(seconds(10)).await;
+    assert_eq!(rig.probe_count(1), 6);
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_generation_of_a_critical_check_restarts_the_count() {
     let failing = || Target::new(1, Refuse).health(Health::Passing);
-    let mut rig = Rig::start(&[failing()]);
+    let mut rig = Rig::start(&[failing().health(Health::Critical)]);
     rig.wait_for_probes(1, 2).await;
     rig.set_targets(&[failing().generation(99)]);
     let since = rig.elapsed();

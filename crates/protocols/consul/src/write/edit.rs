@@ -53,7 +53,7 @@ pub(super) struct Edit {
     pub(super) results: BTreeMap<String, (Verdict, String)>,
     /// The checks that clients see as critical. As in Consul, the `Status` of a repeated definition does not apply to them.
     critical: BTreeSet<String>,
-    /// The registration before the change.
+    /// The registration whose probes continue.
     before: Option<Arc<Instance>>,
     /// Whether a new generation has to start.
     pub(super) restarts: bool,
@@ -150,6 +150,13 @@ impl Edit {
             attributes,
             ..Self::new(id, node_address)
         }
+    }
+
+    /// Makes the probes wait for a first result. Under a new name, other members run them, and know no earlier failures.
+    pub(super) fn restart_probes(&mut self) {
+        self.before = None;
+        let probes = self.checks.iter().filter(|(check, ..)| check.probe.is_active());
+        self.critical.extend(probes.map(|(check, ..)| check.name.to_string()));
     }
 
     /// Replaces everything that the definition of a service contains. Other checks stay.

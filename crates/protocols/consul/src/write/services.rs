@@ -86,6 +86,7 @@ pub(super) async fn put(
     if let (None, Some(renamed)) = (&before, replaced.first()) {
         // As in Consul, the checks and the maintenance belong to the id.
         edit = plan.edit(renamed).await?;
+        edit.restart_probes();
         edit.availability = maintenance::inherited(renamed);
         before = Some(renamed.clone());
     }
