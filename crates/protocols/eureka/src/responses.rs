@@ -129,11 +129,7 @@ impl Responses {
     ) -> Encoded {
         let clock = call.registry().clock();
         let started = clock.now();
-        let encoded = match query.encode(catalog) {
-            // The limit of this caller must not fail the requests of other callers.
-            Ok(bytes) => Ok(call.unread_responses().share(call.caller(), bytes)?),
-            Err(refusal) => Err(refusal),
-        };
+        let encoded = query.encode(catalog).map(Bytes::from);
         // A client that has just registered should find its application.
         let is_missing = encoded.as_ref().is_err_and(|error| error.reason() == Reason::NotFound);
         let mut running = self.running();

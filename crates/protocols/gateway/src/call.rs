@@ -290,7 +290,7 @@ impl Call {
         unread.body(self.recipient(), content.into(), Bytes::new(), false)
     }
 
-    /// The same with content from [`UnreadResponses::share`].
+    /// The same with content from a cache, which counts once for all responses.
     pub fn respond_shared(&self, content: Bytes) -> Result<Body, Error> {
         self.unread_responses()
             .body(self.recipient(), Bytes::new(), content, false)

@@ -71,6 +71,8 @@ pub struct UnreadResponses {
 struct Responses {
     next: u64,
     by_number: BTreeMap<u64, Weak<UnreadResponse>>,
+    /// By address and length. Each sweep removes the unused entries.
+    shared: BTreeMap<(usize, usize), Weak<SharedBytes>>,
 }
 
 /// Memory of unread responses, until it is dropped.
@@ -80,9 +82,11 @@ struct Reservation {
     total: Arc<AtomicUsize>,
 }
 
-/// Bytes that several responses share. They count once.
+/// Bytes that several responses share. They count once, and not while only a cache has them.
+#[derive(Debug)]
 struct SharedBytes {
-    bytes: Vec<u8>,
+    /// Keeps other bytes from getting the same address.
+    _bytes: Bytes,
     _reservation: Reservation,
     _share: Share,
 }
@@ -121,6 +125,7 @@ struct State {
 
 #[derive(Debug)]
 struct Rest {
+    _shared: Option<Arc<SharedBytes>>,
     bytes: Chain<Bytes, Bytes>,
     _reservation: Reservation,
     /// Absent for a message of a stream.
@@ -150,23 +155,30 @@ impl UnreadResponses {
         }
     }
 
-    /// Creates bytes that many responses share. They count once, towards the caller that has caused them, until the last
-    /// response is read. Fails if the limit is reached.
-    pub fn share(&self, caller: CallerKey, bytes: Vec<u8>) -> Result<Bytes, Error> {
-        if bytes.len() <= PIECE_LEN_MIN {
-            return Ok(bytes.into());
+    /// Counts bytes that many responses share once, towards the first caller, until the last response is read.
+    fn share(&self, caller: CallerKey, bytes: &Bytes) -> Result<Option<Arc<SharedBytes>>, Error> {
+        if bytes.is_empty() {
+            return Ok(None);
+        }
+        let mut responses = self.responses();
+        let known = responses
+            .shared
+            .entry((bytes.as_ptr().addr(), bytes.len()))
+            .or_default();
+        if let Some(shared) = known.upgrade() {
+            return Ok(Some(shared));
         }
         let share = self.shares.acquire(caller, bytes.len());
-        let share = share.map_err(|reached| self.refused(reached))?;
-        let reservation = Reservation::new(bytes.len(), &self.len);
-        Ok(Bytes::from_owner(SharedBytes {
-            bytes,
-            _reservation: reservation,
-            _share: share,
-        }))
+        let shared = Arc::new(SharedBytes {
+            _bytes: bytes.clone(),
+            _share: share.map_err(|reached| self.refused(reached))?,
+            _reservation: Reservation::new(bytes.len(), &self.len),
+        });
+        *known = Arc::downgrade(&shared);
+        Ok(Some(shared))
     }
 
-    /// Registers a response, which consists of its own bytes and of bytes from [`Self::share`]. Fails if
+    /// Registers a response, which consists of its own bytes and of bytes whose clones other responses may have. Fails if
     /// the limit is reached, except for messages of streams: see [`Self::wait_for_stream_memory`].
     pub fn hold(
         self: &Arc<Self>,
@@ -183,6 +195,7 @@ impl UnreadResponses {
         };
         let reservation = Reservation::new(own.len(), &self.len);
         let rest = Rest {
+            _shared: self.share(recipient.caller, &shared)?,
             bytes: own.chain(shared),
             _reservation: reservation,
             _share: share,
@@ -241,6 +254,7 @@ impl UnreadResponses {
 
     /// Drops the responses of which the client has read nothing since several calls.
     pub fn sweep(&self) {
+        self.responses().shared.retain(|_, bytes| bytes.strong_count() > 0);
         let is_short = self.is_memory_short();
         for response in self.oldest_first() {
             response.sweep(is_short);
@@ -296,14 +310,6 @@ impl Reservation {
 impl Drop for Reservation {
     fn drop(&mut self) {
         self.total.fetch_sub(self.len, Ordering::Relaxed);
-    }
-}
-
-// === impl SharedBytes ===
-
-impl AsRef<[u8]> for SharedBytes {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
     }
 }
 

@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{call::Call, json, refusal::Refusal, reply};
 
-/// The size of the cache. Its bodies count towards the limit of unread responses, of which this is an eighth.
+/// The size of the cache. Lists of keys are rarer than lists of services.
 pub(crate) const CACHE_LEN_MAX: usize = 16 << 20;
 
 /// The least JSON of an entry beside its name and its value.
@@ -105,8 +105,7 @@ async fn long_body(
     }
     let call = Arc::clone(call);
     let rendering = worker.run(move || {
-        let body = reply::compress(&call, render(&call, &keys, &scope, shape)?);
-        let body = (call.admitted.unread_responses()).share(call.admitted.caller(), body)?;
+        let body = Bytes::from(reply::compress(&call, render(&call, &keys, &scope, shape)?));
         // The cache contains the request twice.
         let len = body.len() + 2 * request.len();
         call.shared.key_responses.insert(request, index, body.clone(), len);

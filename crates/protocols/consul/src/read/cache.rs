@@ -15,7 +15,7 @@ use crate::{
     reply,
 };
 
-/// The size of the cache. Its bodies count towards the limit of unread responses, of which this is a quarter.
+/// The size of the cache: twice the response for the largest usual service.
 pub(crate) const CACHE_LEN_MAX: usize = 32 << 20;
 
 /// The largest entry with rows. The cache rejects entries above half of its size, and adds its own overhead.
@@ -79,10 +79,7 @@ pub(super) async fn body(
                 let Cached { body, rows, .. } = outdated.expect("only previous rows can be unchanged");
                 (body, rows)
             }
-            Rendered::New(json, rows) => {
-                let (unread, caller) = (call.admitted.unread_responses(), call.admitted.caller());
-                (unread.share(caller, reply::compress(&call, json))?, rows)
-            }
+            Rendered::New(json, rows) => (reply::compress(&call, json).into(), rows),
         };
         // The cache contains the key twice.
         let len = body.len() + 2 * key.0.len() + version.len();

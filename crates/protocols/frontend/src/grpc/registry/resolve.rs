@@ -114,7 +114,7 @@ impl Resolver {
             instances: response::all_instances(&instances, self.service.limits.resolve_len_max)?,
             ..pb::ResolveResponse::default()
         };
-        let shared = call.unread_responses().share(call.caller(), message.encode_to_vec())?;
+        let shared = Bytes::from(message.encode_to_vec());
         self.cache
             .insert(service.clone(), state.version(), shared.clone(), shared.len());
         Ok(shared)

@@ -49,6 +49,14 @@ fn unary(message: Bytes, responses: &Arc<UnreadResponses>) -> TestBody {
     body(message, None, ResponseKind::Unary(usize::MAX), responses)
 }
 
+fn hold_shared(
+    responses: &Arc<UnreadResponses>,
+    caller: CallerKey,
+    bytes: impl Into<Bytes>,
+) -> Result<Unread, quorate_gateway::Error> {
+    responses.hold(recipient(caller), Bytes::new(), bytes.into(), false)
+}
+
 /// The next piece, which must be ready.
 fn next(body: &mut TestBody) -> Result<Frame<Bytes>, StdError> {
     body.frame()
@@ -88,7 +96,7 @@ async fn response_that_is_read_arrives_complete() {
 #[tokio::test]
 async fn shared_fields_are_part_of_the_message_and_count_once() {
     let responses = responses(MIB + MIB / 2);
-    let (own, shared) = (message(10), responses.share(CallerKey::Unknown, vec![7; MIB]).unwrap());
+    let (own, shared) = (message(10), Bytes::from(vec![7; MIB]));
     let unread: Vec<_> = (0..10)
         .map(|_| {
             let mut body = body(
@@ -117,7 +125,7 @@ fn response_is_rejected_while_unread_ones_use_the_whole_limit() {
     let _piece = next_piece(&mut first);
     let status = refusal(&mut unary(message(MIB), &responses));
     assert_eq!(Reason::of(&status), Reason::Overloaded);
-    assert!(responses.share(CallerKey::Unknown, vec![0; MIB]).is_err());
+    assert!(hold_shared(&responses, CallerKey::Unknown, vec![0; MIB]).is_err());
     // Short responses pass.
     next_piece(&mut unary(message(100), &responses));
     drop(first);
@@ -125,9 +133,24 @@ fn response_is_rejected_while_unread_ones_use_the_whole_limit() {
 }
 
 #[test]
+fn cached_bytes_count_only_while_a_response_has_them() {
+    let (responses, cache) = (
+        responses(MIB + MIB / 2),
+        [1, 2].map(|byte| Bytes::from(vec![byte; MIB])),
+    );
+    let hold = |index: usize| hold_shared(&responses, CallerKey::Unknown, cache[index].clone());
+    for (held, other) in [(0, 1), (1, 0), (0, 1)] {
+        let (first, _second) = (hold(held).unwrap(), hold(held).unwrap());
+        drop(first);
+        assert!(hold(other).is_err());
+    }
+}
+
+#[test]
 fn shared_bytes_of_one_caller_leave_memory_for_others() {
     let responses = responses(8 * MIB);
-    let held: Vec<_> = std::iter::from_fn(|| responses.share(CallerKey::Administrator, vec![0; MIB]).ok()).collect();
+    let held: Vec<_> =
+        std::iter::from_fn(|| hold_shared(&responses, CallerKey::Administrator, vec![0; MIB]).ok()).collect();
     assert_eq!(held.len(), 6);
     next_piece(&mut unary(message(MIB), &responses));
 }
@@ -152,7 +175,7 @@ fn unread_response_is_dropped_and_its_stream_reset() {
     }
     responses.sweep();
     next(&mut body).expect_err("an error resets the stream");
-    let all = responses.share(CallerKey::Unknown, vec![0; 2 * MIB]);
+    let all = hold_shared(&responses, CallerKey::Unknown, vec![0; 2 * MIB]);
     all.expect("the memory of the dropped response is free");
 }
 
@@ -171,7 +194,7 @@ fn message_of_a_stream_is_dropped_only_when_memory_is_short() {
         body.frame().now_or_never().is_none(),
         "a stream must not be dropped while memory is available"
     );
-    let _others = responses.share(CallerKey::Unknown, vec![0; MIB]).unwrap();
+    let _others = hold_shared(&responses, CallerKey::Unknown, vec![0; MIB]).unwrap();
     responses.sweep();
     next(&mut body).expect_err("an error resets the stream");
 }
