@@ -226,7 +226,7 @@ async fn unchanged_probe_keeps_its_status_and_its_sessions_in_a_new_generation()
     let api = api(&cluster, 1);
     let open = address(&cluster, 1).to_string();
     let service = |name: &str, ttl: &str, target: &str| {
-        let probe = json!({ "CheckID": "probe", "TCP": target, "Interval": "2s" });
+        let probe = json!({ "CheckID": "probe", "TCP": target, "Interval": "2s", "Timeout": "2s" });
         json!({ "Name": name, "ID": "a", "Port": 80, "Checks": [probe, { "TTL": ttl, "Status": "passing" }] })
     };
     register(&api, service("web", "1h", &open)).await;
@@ -237,8 +237,10 @@ async fn unchanged_probe_keeps_its_status_and_its_sessions_in_a_new_generation()
         register(&api, service("web", ttl, &open)).await;
         assert_eq!(sessions::renew(&api, &session).await, 200, "{ttl}");
     }
+    // The interval and the timeout.
+    sleep(Duration::from_secs(4)).await;
     register(&api, service("shop", "1h", &open)).await;
-    wait_passing(&api, "shop", &["a"]).await;
+    assert_eq!(passing(&api, "shop").await, ["a"]);
     register(&api, service("shop", "2h", "127.0.0.1:1")).await;
     assert_eq!(passing(&api, "shop").await, [""; 0]);
 }

@@ -132,15 +132,8 @@ impl<H: ProberHost> Engine<H> {
             }
         }
         let now = self.clock.now();
-        for id in changes.shortened {
-            if let Some(target) = self.targets.get_mut(id)
-                && let Stage::Waiting(due) = target.stage
-            {
-                let at = due.at.min(now + (self.random_delay)(probe_interval(target)));
-                self.schedule
-                    .remove(due, id, &target.target().instance.key().service_key());
-                schedule_probe(&mut self.schedule, id, target, at);
-            }
+        for id in changes.redefined {
+            self.apply_definition(id, now);
         }
         for id in changes.added {
             if let Some(target) = self.targets.get_mut(id) {
@@ -150,6 +143,36 @@ impl<H: ProberHost> Engine<H> {
                 schedule_probe(&mut self.schedule, id, target, at);
             }
         }
+    }
+
+    /// Makes a new definition apply soon. Repeated definitions delay a result by one timeout at most.
+    fn apply_definition(&mut self, id: TargetId, now: Duration) {
+        let Some(target) = self.targets.get_mut(id) else {
+            return;
+        };
+        let (interval, timeout) = (probe_interval(target), target.target().timeout());
+        // A new generation has no votes, and those of several members have to meet before the next generation.
+        let has_failed = target.streak.has_failed(target.target().check().pace);
+        let interval = if has_failed {
+            interval.min(UNKNOWN_INTERVAL)
+        } else {
+            interval
+        };
+        let at = match &target.stage {
+            Stage::Waiting(due) if due.at > now + interval => {
+                self.schedule
+                    .remove(*due, id, &target.target().instance.key().service_key());
+                now + (self.random_delay)(interval)
+            }
+            // The probe may wait for the previous process of the instance.
+            Stage::Running(probe) if !target.was_interrupted || probe.times_out_at > now + timeout => {
+                probe.abort.abort();
+                target.was_interrupted = true;
+                now
+            }
+            Stage::Idle | Stage::Waiting(_) | Stage::Running(_) => return,
+        };
+        schedule_probe(&mut self.schedule, id, target, at);
     }
 
     fn start_due_probes(&mut self) {
@@ -164,6 +187,7 @@ impl<H: ProberHost> Engine<H> {
             target.stage = Stage::Running(RunningProbe {
                 due,
                 started_at: now,
+                times_out_at: now + target.target().timeout(),
                 reached_by: target.reached_by,
                 leader_confirmed: self.host.is_leader_confirmed(),
                 abort,
@@ -215,6 +239,7 @@ impl<H: ProberHost> Engine<H> {
         let Stage::Running(probe) = std::mem::replace(&mut target.stage, Stage::Idle) else {
             return;
         };
+        target.was_interrupted = false;
         let pace = target.target().check().pace;
         let result = target.outages.judge(pace, result, probe.reached_by, reached_by);
         // A retry that has succeeded during the probe is more recent.

@@ -32,6 +32,11 @@ impl Streak {
         (self.results >= threshold).then_some(verdict)
     }
 
+    /// Whether the failures in a row have reached the threshold of `pace`.
+    pub(crate) fn has_failed(self, pace: Pace) -> bool {
+        self.verdict == Some(Verdict::Critical) && self.results >= pace.fall()
+    }
+
     /// Discards the results so far.
     pub(crate) fn reset(&mut self) {
         *self = Self::default();

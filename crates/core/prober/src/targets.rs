@@ -40,6 +40,8 @@ pub(crate) struct TargetState {
     pub(crate) confirm_from: Duration,
     /// Whether a retry from this member waits or runs.
     pub(crate) is_retrying: bool,
+    /// Whether a registration has aborted a probe since the last result.
+    pub(crate) was_interrupted: bool,
     /// Whether the target already has its own random offset in the interval.
     pub(crate) is_spread: bool,
     /// The verdict that was reported last, and when, until the state contains it.
@@ -62,6 +64,7 @@ pub(crate) enum Stage {
 pub(crate) struct RunningProbe {
     pub(crate) due: Due,
     pub(crate) started_at: Duration,
+    pub(crate) times_out_at: Duration,
     /// The member that had reached the target when the probe started.
     pub(crate) reached_by: ReachedBy,
     /// Whether the leader was confirmed when the probe started.
@@ -81,8 +84,8 @@ struct ServiceTargets {
 pub(crate) struct TargetChanges {
     pub(crate) removed: Vec<(TargetId, TargetState)>,
     pub(crate) added: Vec<TargetId>,
-    /// The targets that keep their state, but have a shorter interval.
-    pub(crate) shortened: Vec<TargetId>,
+    /// The targets that keep their state, but have another generation or definition.
+    pub(crate) redefined: Vec<TargetId>,
 }
 
 // === impl TargetState ===
@@ -99,6 +102,7 @@ impl TargetState {
             outages: Outages::default(),
             confirm_from: Duration::ZERO,
             is_retrying: false,
+            was_interrupted: false,
             is_spread: false,
             reported: None,
         }
@@ -202,8 +206,8 @@ impl Targets {
         if !old.is_same_probe(new) && !old.stays_healthy_as(new) {
             return false;
         }
-        if new.check().pace.interval() < old.check().pace.interval() {
-            changes.shortened.push(id);
+        if !old.is_same_probe(new) {
+            changes.redefined.push(id);
         }
         state.get_mut().update_target(service, index);
         true

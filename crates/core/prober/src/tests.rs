@@ -141,6 +141,45 @@ async fn repeated_registrations_do_not_keep_a_dead_instance_healthy() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn probe_of_the_previous_generation_does_not_fail_a_healthy_instance() {
+    let target = |behavior| Target::new(1, behavior).health(Health::Passing).fall(1);
+    let mut rig = Rig::start(&[target(Hang)]);
+    rig.wait_for_probes(1, 1).await;
+    rig.set_behavior(1, Accept);
+    rig.set_targets(&[target(Accept).generation(2)]);
+    rig.expect_no_report_for(seconds(60)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn shorter_timeout_applies_to_a_running_probe() {
+    let target = |timeout| {
+        Target::new(1, Hang)
+            .health(Health::Passing)
+            .fall(1)
+            .timeout(seconds(timeout))
+    };
+    let mut rig = Rig::start(&[target(20)]);
+    rig.wait_for_probes(1, 1).await;
+    let since = rig.elapsed();
+    for timeout in [19, 2] {
+        sleep(seconds(1)).await;
+        rig.set_targets(&[target(timeout)]);
+    }
+    assert!(rig.next_report().await.1 < since + seconds(5));
+}
+
+#[tokio::test(start_paused = true)]
+async fn critical_vote_is_soon_repeated_for_a_new_generation() {
+    let failing = || Target::new(1, Refuse).health(Health::Passing);
+    let mut rig = Rig::start(&[failing()]);
+    let (_, first_at) = rig.next_report().await;
+    rig.set_targets(&[failing().generation(2)]);
+    let (report, at) = rig.next_report().await;
+    assert_eq!(report.generation.get(), 2);
+    assert!(at <= first_at + seconds(1), "{first_at:?}, {at:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn shorter_interval_applies_at_once() {
     let target = |interval| {
         Target::new(1, Accept)

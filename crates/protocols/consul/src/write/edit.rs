@@ -4,6 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     iter,
     sync::Arc,
+    time::Duration,
 };
 
 use quorate_consul_mapping::{
@@ -53,7 +54,7 @@ pub(super) struct Edit {
     pub(super) results: BTreeMap<String, (Verdict, String)>,
     /// The checks that clients see as critical. As in Consul, the `Status` of a repeated definition does not apply to them.
     critical: BTreeSet<String>,
-    /// The registration whose probes continue.
+    /// The registration before the change.
     before: Option<Arc<Instance>>,
     /// Whether a new generation has to start.
     pub(super) restarts: bool,
@@ -152,11 +153,15 @@ impl Edit {
         }
     }
 
-    /// Makes the probes wait for a first result. Under a new name, other members run them, and know no earlier failures.
-    pub(super) fn restart_probes(&mut self) {
-        self.before = None;
-        let probes = self.checks.iter().filter(|(check, ..)| check.probe.is_active());
-        self.critical.extend(probes.map(|(check, ..)| check.name.to_string()));
+    /// Under a new name, other members run the probes, and know no earlier failures. So a probe waits for a first result,
+    /// unless the old registration has lasted long enough for the probe to fail.
+    pub(super) fn restart_recent_probes(&mut self, age_ms: u64) {
+        for (check, options, _) in &self.checks {
+            let round = check.pace.interval() + options.timeout.map_or(check.pace.timeout(), Duration::from);
+            if check.probe.is_active() && Duration::from_millis(age_ms) < round * check.pace.fall().into() {
+                self.critical.insert(check.name.to_string());
+            }
+        }
     }
 
     /// Replaces everything that the definition of a service contains. Other checks stay.
@@ -317,7 +322,7 @@ impl Edit {
         let is_needed = before.spec().holder().incarnation != Some(incarnation);
         Verdict::try_from(state.health)
             .ok()
-            .filter(|it| is_same && is_needed && *it != Verdict::Critical)
+            .filter(|_| is_same && is_needed && !self.critical.contains(check.name.as_str()))
     }
 
     /// The instance to register. Fails if it is invalid.

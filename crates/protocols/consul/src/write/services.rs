@@ -86,7 +86,13 @@ pub(super) async fn put(
     if let (None, Some(renamed)) = (&before, replaced.first()) {
         // As in Consul, the checks and the maintenance belong to the id.
         edit = plan.edit(renamed).await?;
-        edit.restart_probes();
+        edit.restart_recent_probes(
+            plan.call
+                .registry()
+                .clock()
+                .wall_ms()
+                .saturating_sub(renamed.registered_at_ms()),
+        );
         edit.availability = maintenance::inherited(renamed);
         before = Some(renamed.clone());
     }
