@@ -44,6 +44,12 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 /// No request has more time for its response.
 const IDLE_SWEEPS_MAX: u32 = 3;
 
+/// The fraction of the limit that the reserve adds.
+const RESERVE_DIVISOR: usize = 4;
+
+/// A caller with this fraction of the limit gets no more of the reserve: 1 MiB, or some thousand instances.
+const FEW_BYTES_DIVISOR: usize = 128;
+
 /// The client that has to read a response.
 #[derive(Debug, Clone, Copy)]
 pub struct Recipient {
@@ -61,6 +67,8 @@ pub struct UnreadResponses {
     len: Arc<AtomicUsize>,
     /// Divides the limit of responses between callers.
     shares: Arc<Shares>,
+    /// For callers with few unread bytes, while other callers fill `shares`.
+    reserve: Arc<Shares>,
     /// The same for messages of streams.
     streams: Arc<StreamMemory>,
     /// Locked only for responses in several pieces.
@@ -144,15 +152,28 @@ struct Piece {
 // === impl UnreadResponses ===
 
 impl UnreadResponses {
-    /// Limits unread responses to `len_max` bytes, and long messages of streams to a quarter more.
+    /// Limits unread responses, and long messages of streams, to `len_max` bytes and a reserve each.
     pub fn new(len_max: usize, reports: Arc<LimitReports>) -> Self {
         Self {
             len_max,
             len: Arc::default(),
             streams: Arc::new(StreamMemory::new(len_max, &reports)),
+            reserve: Arc::new(Shares::new(
+                CallerLimit::UnreadResponses,
+                len_max / RESERVE_DIVISOR,
+                Arc::clone(&reports),
+            )),
             shares: Arc::new(Shares::new(CallerLimit::UnreadResponses, len_max, reports)),
             responses: Mutex::default(),
         }
+    }
+
+    fn acquire(&self, caller: CallerKey, len: usize) -> Result<Share, Error> {
+        self.shares.acquire(caller, len).or_else(|reached| {
+            let has_few = self.shares.used_by(caller) + self.reserve.used_by(caller) < self.len_max / FEW_BYTES_DIVISOR;
+            let reserved = has_few.then(|| self.reserve.acquire_unreported(caller, len).ok());
+            reserved.flatten().ok_or_else(|| self.refused(reached))
+        })
     }
 
     /// Counts bytes that many responses share once, towards the first caller, until the last response is read.
@@ -168,10 +189,9 @@ impl UnreadResponses {
         if let Some(shared) = known.upgrade() {
             return Ok(Some(shared));
         }
-        let share = self.shares.acquire(caller, bytes.len());
         let shared = Arc::new(SharedBytes {
             _bytes: bytes.clone(),
-            _share: share.map_err(|reached| self.refused(reached))?,
+            _share: self.acquire(caller, bytes.len())?,
             _reservation: Reservation::new(bytes.len(), &self.len),
         });
         *known = Arc::downgrade(&shared);
@@ -190,8 +210,7 @@ impl UnreadResponses {
         let (share, stream_share) = if is_stream {
             (None, self.streams.acquire(recipient, own.len()))
         } else {
-            let share = self.shares.acquire(recipient.caller, own.len());
-            (Some(share.map_err(|reached| self.refused(reached))?), None)
+            (Some(self.acquire(recipient.caller, own.len())?), None)
         };
         let reservation = Reservation::new(own.len(), &self.len);
         let rest = Rest {

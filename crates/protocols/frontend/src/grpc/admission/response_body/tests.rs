@@ -147,6 +147,16 @@ fn cached_bytes_count_only_while_a_response_has_them() {
 }
 
 #[test]
+fn reserve_serves_only_callers_with_few_unread_bytes() {
+    let responses = responses(8 * MIB);
+    let hold = |caller, len| hold_shared(&responses, caller, vec![0; len]);
+    let _all = hold(CallerKey::Administrator, 8 * MIB).unwrap();
+    assert!(hold(CallerKey::Administrator, MIB / 2).is_err());
+    let _reserved = hold(CallerKey::Unknown, MIB / 2).unwrap();
+    assert!(hold(CallerKey::Unknown, MIB / 2).is_err());
+}
+
+#[test]
 fn shared_bytes_of_one_caller_leave_memory_for_others() {
     let responses = responses(8 * MIB);
     let held: Vec<_> =
