@@ -130,6 +130,7 @@ fn concerns_request(error: &Error) -> bool {
         | Error::OutcomeUnknown { .. }
         | Error::MembershipRefused { .. }
         | Error::MembershipBusy { .. }
+        | Error::UnconfirmedToken
         | Error::Unauthenticated { .. }
         | Error::AccessChangeRefused { .. }
         | Error::AuditUnavailable

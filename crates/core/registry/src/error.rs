@@ -69,6 +69,11 @@ pub enum Error {
         /// The error of the last attempt.
         problem: String,
     },
+    /// This member does not know the token, and cannot find out whether the token is new.
+    #[error(
+        "this member does not know the token, and no quorum confirms its state: use another member, or check the token"
+    )]
+    UnconfirmedToken,
     /// A read requests a state of another epoch.
     #[error(
         "the requested state is of epoch {requested}, and the cluster is in epoch {current}: it was restored from a \

@@ -7,7 +7,7 @@ use quorate_proto::{
     cluster::{SaveSnapshotRequest, cluster_client::ClusterClient},
     registry::{self as reg, leases_client::LeasesClient},
 };
-use quorate_tests::{Cluster, READY_WITHIN, eventually};
+use quorate_tests::{Cluster, READY_WITHIN, ensure, eventually};
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Streaming, transport::Endpoint};
@@ -116,6 +116,38 @@ async fn restarted_or_new_member_never_serves_a_revoked_caller() {
         .await
         .unwrap();
     assert_eq!(served, 0, "the new member served a revoked caller");
+}
+
+#[tokio::test]
+async fn unknown_token_is_refused_for_good_only_with_a_quorum() {
+    let cluster = Cluster::start(3).await;
+    let admin = enforce(&cluster).await;
+    set_role(&admin, "reader", &["read */*"]).await;
+    let token = create_token(&admin, &["reader"], 0).await;
+    revoke(&admin, &token).await;
+    let holder = Api::of(cluster.member(3)).await.with_token(&token.secret);
+    let expect = async |expected: &str| {
+        for (method, request) in [
+            ("registry.v1.Registry/ListServices", Vec::new()),
+            (
+                "registry.v1.Registry/Register",
+                registration(SERVICE, "a", 0).encode_to_vec(),
+            ),
+        ] {
+            eventually(READY_WITHIN, expected, async || {
+                let error = holder.call(method, request.clone()).await.error;
+                ensure(
+                    error.as_ref().map(reason) == Some(expected),
+                    format!("{method}: {error:?}"),
+                )
+            })
+            .await;
+        }
+    };
+    expect("UNAUTHENTICATED").await;
+    cluster.member(1).kill();
+    cluster.member(2).kill();
+    expect("NOT_READY").await;
 }
 
 #[tokio::test]

@@ -15,7 +15,7 @@ use crate::{
     registry::Shared,
 };
 
-/// How long a refusal may wait for its confirmation. Without a quorum, the current view has to be sufficient.
+/// How long a refusal may wait for its confirmation. Without a quorum, the current view judges known callers.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The registry on behalf of one caller. Cheap to clone.
@@ -44,6 +44,15 @@ struct Judgement {
 impl Judgement {
     fn has_refusal(&self) -> bool {
         self.refusals.iter().any(Option::is_some)
+    }
+
+    /// Without a confirmation, an unknown token may be new. Its client has to use another member, and must not give up.
+    fn check_final(&self, is_confirmed: bool) -> Result<(), Error> {
+        let may_be_new = |it: &Refusal| matches!(it, Refusal::Token(TokenProblem::Unknown | TokenProblem::NotImported));
+        if is_confirmed || !self.refusals.iter().flatten().any(may_be_new) {
+            return Ok(());
+        }
+        Err(Error::UnconfirmedToken)
     }
 }
 
@@ -105,11 +114,13 @@ impl CallerRegistry {
         self.ensure_caught_up_once(deadline).await?;
         let mut view = self.shared.reader.read(consistency, deadline).await?;
         let mut judged = self.judge(&needs, &view.state);
-        if judged.has_refusal() && self.confirm(deadline).await {
+        let is_confirmed = judged.has_refusal() && self.confirm(deadline).await;
+        if is_confirmed {
             view = self.shared.reader.current_view();
             judged = self.judge(&needs, &view.state);
         }
         self.record_refusals(&needs, &judged.refusals, deadline).await?;
+        judged.check_final(is_confirmed)?;
         match judged.refusals.into_iter().flatten().next() {
             Some(refusal) => Err(refusal.into()),
             None => Ok((view, judged.grants)),
@@ -168,11 +179,13 @@ impl CallerRegistry {
         let is_unknown = |lease: &LeaseId| state.lease(*lease).is_none();
         let needs_newer_view =
             state.access().is_enforced() && needs.iter().flat_map(|needs| &needs.leases).any(is_unknown);
-        if (judged.has_refusal() || needs_newer_view) && self.confirm(deadline).await {
+        let is_confirmed = (judged.has_refusal() || needs_newer_view) && self.confirm(deadline).await;
+        if is_confirmed {
             state = self.shared.reader.current_view().state;
             judged = self.judge(needs, &state);
         }
         self.record_refusals(needs, &judged.refusals, deadline).await?;
+        judged.check_final(is_confirmed)?;
         let verdicts = judged.refusals.into_iter();
         let verdicts = verdicts.map(|refusal| refusal.map_or(Ok(()), |refusal| Err(refusal.into())));
         let Author { sender, address } = self.author(&state);
