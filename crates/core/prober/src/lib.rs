@@ -156,13 +156,7 @@ impl CheckTarget {
             && self.endpoint() == other.endpoint()
     }
 
-    /// Returns whether `next` lets traffic to the same endpoint continue without a result of its own. Earlier probes must
-    /// then still count, or repeated registrations could keep a dead instance healthy.
-    fn stays_healthy_as(&self, next: &Self) -> bool {
-        let is_healthy = |it: &Self| matches!(it.combined_health(), Health::Passing | Health::Warning);
-        is_healthy(self)
-            && is_healthy(next)
-            && self.check().probe == next.check().probe
-            && self.endpoint() == next.endpoint()
+    fn is_healthy(&self) -> bool {
+        matches!(self.combined_health(), Health::Passing | Health::Warning)
     }
 }

@@ -8,6 +8,8 @@ pub struct Streak {
     verdict: Option<Verdict>,
     /// Saturates, which is enough: no threshold is higher than a `u8`.
     results: u8,
+    /// Whether any result was a success, also before the equal results.
+    pub(crate) has_succeeded: bool,
 }
 
 // === impl Streak ===
@@ -27,6 +29,7 @@ impl Streak {
             *self = Self {
                 verdict: Some(verdict),
                 results: 1,
+                has_succeeded: self.has_succeeded || !has_failed,
             };
         }
         (self.results >= threshold).then_some(verdict)

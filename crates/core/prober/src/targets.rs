@@ -117,6 +117,15 @@ impl TargetState {
         (Arc::clone(&self.service), self.index)
     }
 
+    /// Returns whether `next` gets traffic for the same endpoint without a result of its own. Earlier probes must then
+    /// still count, or repeated registrations could keep a dead instance healthy. Only the first restart after a failure
+    /// gets a new count, as time for its start.
+    fn failures_count_for(&self, next: &CheckTarget) -> bool {
+        let old = self.target();
+        let is_same_target = old.check().probe == next.check().probe && old.endpoint() == next.endpoint();
+        is_same_target && next.is_healthy() && (old.is_healthy() || !self.streak.has_succeeded)
+    }
+
     /// Replaces the target with its newer version.
     fn update_target(&mut self, service: &Arc<[CheckTarget]>, index: usize) {
         // A report for an earlier generation has no effect.
@@ -136,7 +145,7 @@ impl Targets {
         self.states.get_mut(&id)
     }
 
-    /// Replaces the list. Targets that are probed in the same way as before, or stay healthy, keep their state.
+    /// Replaces the list. Targets that are probed in the same way as before, or whose failures still count, keep their state.
     pub(crate) fn replace(&mut self, list: &TargetList) -> TargetChanges {
         let mut changes = TargetChanges::default();
         let services = std::mem::take(&mut self.services);
@@ -203,7 +212,7 @@ impl Targets {
             return false;
         };
         let (old, new) = (state.get().target(), &service[index]);
-        if !old.is_same_probe(new) && !old.stays_healthy_as(new) {
+        if !old.is_same_probe(new) && !state.get().failures_count_for(new) {
             return false;
         }
         if !old.is_same_probe(new) {

@@ -195,16 +195,21 @@ async fn shorter_interval_applies_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn new_generation_of_a_critical_check_restarts_the_count() {
-    let failing = || Target::new(1, Refuse).health(Health::Passing);
-    let mut rig = Rig::start(&[failing().health(Health::Critical)]);
+async fn only_the_first_restart_after_a_failure_restarts_the_count() {
+    let failing = |generation, health| Target::new(1, Refuse).health(health).generation(generation);
+    let mut rig = Rig::start(&[Target::new(1, Accept).health(Health::Passing)]);
     rig.wait_for_probes(1, 2).await;
-    rig.set_targets(&[failing().generation(99)]);
-    let since = rig.elapsed();
-    let (report, at) = rig.next_report().await;
-    assert_eq!(report.generation.get(), 99);
-    let took = at.saturating_sub(since);
-    assert!(took > seconds(20), "{took:?}");
+    rig.set_behavior(1, Refuse);
+    rig.next_report().await;
+    for (generation, expected) in [(2, seconds(20)..seconds(31)), (3, seconds(0)..seconds(2))] {
+        rig.set_targets(&[failing(generation - 1, Health::Critical)]);
+        sleep(seconds(1)).await;
+        rig.set_targets(&[failing(generation, Health::Passing)]);
+        let since = rig.elapsed();
+        let (report, at) = rig.next_report().await;
+        assert_eq!(report.generation.get(), generation);
+        assert!(expected.contains(&at.saturating_sub(since)), "{since:?}, {at:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
