@@ -310,12 +310,17 @@ impl<'a> HandlerTurns<'a> {
             waker.clone_from(context.waker());
             return Poll::Pending;
         }
-        self.place = None;
         account.woken -= 1;
         *woken -= 1;
         if *woken == 0 {
             self.turns.round_due.notify_one();
         }
+        // The round was planned with the mean time of a poll, and earlier handlers took far longer.
+        if account.budget < -nanos(ROUND_TIME) {
+            account.waiting.insert(place, context.waker().clone());
+            return Poll::Pending;
+        }
+        self.place = None;
         Poll::Ready(())
     }
 }

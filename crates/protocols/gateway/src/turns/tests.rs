@@ -115,6 +115,18 @@ fn request_does_not_wait_for_the_flood_of_another_caller() {
 }
 
 #[test]
+fn cheap_requests_do_not_let_many_expensive_requests_run_in_one_round() {
+    let test = TestTurns::new();
+    let costs = [20; 10].into_iter().chain([200_000; 32]);
+    let mut requests: Vec<_> = costs.map(|micros| test.request(1, micros)).collect();
+    assert_eq!(test.poll(&mut requests).len(), 10);
+    while !requests.is_empty() {
+        test.start_round();
+        assert_eq!(test.poll(&mut requests).len(), 1);
+    }
+}
+
+#[test]
 fn single_caller_has_long_rounds() {
     let test = TestTurns::new();
     let mut requests: Vec<_> = (0..1_000).map(|_| test.request(1, 20)).collect();
