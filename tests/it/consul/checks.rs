@@ -7,7 +7,7 @@ use quorate_tests::{READY_WITHIN, ensure, eventually};
 use serde_json::json;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::TcpListener,
+    net::{TcpListener, TcpSocket},
     time::{Instant, sleep},
 };
 
@@ -218,6 +218,28 @@ async fn initial_status_does_not_revive_a_critical_check() {
     .await;
     put_ok(&api, "/v1/agent/check/pass/service:expired", "").await;
     assert_eq!(passing(&api, "shop").await, ["expired"]);
+}
+
+#[tokio::test]
+async fn repaired_service_with_an_initial_status_has_time_to_start() {
+    let cluster = start(1, "").await;
+    let api = api(&cluster, 1);
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind((address(&cluster, 1).ip(), 0).into()).unwrap();
+    let target = socket.local_addr().unwrap().to_string();
+    let service = |interval: &str| {
+        let check = json!({
+            "TCP": target, "Interval": interval, "Status": "passing", "DeregisterCriticalServiceAfter": "10m"
+        });
+        json!({ "Name": "web", "Port": 80, "Check": check })
+    };
+    register(&api, service("1s")).await;
+    wait_passing(&api, "web", &[]).await;
+    register(&api, service("1h")).await;
+    sleep(Duration::from_secs(3)).await;
+    assert_eq!(passing(&api, "web").await, [""; 0]);
+    let _listener = socket.listen(16).unwrap();
+    wait_passing(&api, "web", &["web"]).await;
 }
 
 #[tokio::test]

@@ -42,6 +42,7 @@ impl FeatureLevel {
     /// | 4 | prepared queries |
     /// | 4 | instances with more tags and metadata |
     /// | 4 | prefixes of keys share no limit by a hash, and neither locks nor other prefixes block a rollback |
+    /// | 4 | a healthy initial result does not apply to a probe that has failed |
     pub const NEWEST: Self = Self(4);
 
     /// The level from which access can be controlled.
@@ -79,6 +80,9 @@ impl FeatureLevel {
 
     /// The level from which a critical check without a TTL has the output of its last report.
     pub const FAILURE_OUTPUTS: Self = Self(4);
+
+    /// The level from which a healthy initial result does not apply to a probe that has failed.
+    pub const FAILED_PROBES: Self = Self(4);
 
     /// The level from which neither locks nor the deletions of other prefixes block a rollback.
     pub const UNDO: Self = Self(4);

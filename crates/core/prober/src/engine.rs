@@ -137,8 +137,14 @@ impl<H: ProberHost> Engine<H> {
         }
         for id in changes.added {
             if let Some(target) = self.targets.get_mut(id) {
+                let check = target.target();
+                let may_be_removed =
+                    check.combined_health() == Health::Unknown && check.options().remove_after.is_some();
+                if may_be_removed || check.is_initial_result_withheld() {
+                    target.allow_start(now);
+                }
                 // Targets that were added together are spread over the interval.
-                let at = now + (self.random_delay)(probe_interval(target));
+                let at = now + (self.random_delay)(probe_interval(target, now));
                 target.is_spread = target.target().current_health() != Health::Unknown;
                 schedule_probe(&mut self.schedule, id, target, at);
             }
@@ -150,14 +156,8 @@ impl<H: ProberHost> Engine<H> {
         let Some(target) = self.targets.get_mut(id) else {
             return;
         };
-        let (interval, timeout) = (probe_interval(target), target.target().timeout());
-        // A new generation has no votes, and those of several members have to meet before the next generation.
-        let has_failed = target.streak.has_failed(target.target().check().pace);
-        let interval = if has_failed {
-            interval.min(UNKNOWN_INTERVAL)
-        } else {
-            interval
-        };
+        target.allow_start(now);
+        let (interval, timeout) = (probe_interval(target, now), target.target().timeout());
         let at = match &target.stage {
             Stage::Waiting(due) if due.at > now + interval => {
                 self.schedule
@@ -270,10 +270,10 @@ impl<H: ProberHost> Engine<H> {
         }
         let at = if target.is_spread || target.target().current_health() == Health::Unknown {
             // Counted from the due time, not from the end of the probe, but never in the past.
-            (probe.due.at + probe_interval(target)).max(now)
+            (probe.due.at + probe_interval(target, now)).max(now)
         } else {
             target.is_spread = true;
-            now + (self.random_delay)(probe_interval(target))
+            now + (self.random_delay)(probe_interval(target, now))
         };
         schedule_probe(&mut self.schedule, id, target, at);
     }
@@ -292,12 +292,15 @@ fn set_reached_by(peers: &dyn Peers, target: &mut TargetState, reached_by: Reach
 }
 
 /// The time between two probes of a target.
-fn probe_interval(target: &TargetState) -> Duration {
-    let target = target.target();
-    let interval = target.check().pace.interval();
-    match target.current_health() {
-        Health::Unknown => interval.min(UNKNOWN_INTERVAL),
-        Health::Passing | Health::Warning | Health::Critical => interval,
+fn probe_interval(state: &TargetState, now: Duration) -> Duration {
+    let (pace, health) = (state.target().check().pace, state.target().current_health());
+    // A restarted instance has to pass soon after its start. And its generation has no votes: those of several members
+    // have to meet before the next generation.
+    let has_failed = health == Health::Critical || state.streak.has_failed(pace);
+    if health == Health::Unknown || has_failed && state.is_starting(now) {
+        pace.interval().min(UNKNOWN_INTERVAL)
+    } else {
+        pace.interval()
     }
 }
 
@@ -320,6 +323,9 @@ fn transition(
     now: Duration,
 ) -> Option<CheckTransition> {
     let verdict = state.streak.add(result.verdict, state.target().check().pace)?;
+    if verdict == Verdict::Critical && state.is_starting(now) && state.target().is_initial_result_withheld() {
+        return None;
+    }
     let target = state.target();
     if target.current_health() == verdict.into() || is_report_pending(state.reported, verdict, now) {
         return None;

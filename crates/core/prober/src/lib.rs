@@ -156,6 +156,11 @@ impl CheckTarget {
             && self.endpoint() == other.endpoint()
     }
 
+    /// The state machine withholds the initial result of a probe that has failed in an earlier registration.
+    fn is_initial_result_withheld(&self) -> bool {
+        self.combined_health() == Health::Unknown && self.options().initial.is_some()
+    }
+
     fn is_healthy(&self) -> bool {
         matches!(self.combined_health(), Health::Passing | Health::Warning)
     }

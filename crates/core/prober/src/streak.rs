@@ -8,8 +8,6 @@ pub struct Streak {
     verdict: Option<Verdict>,
     /// Saturates, which is enough: no threshold is higher than a `u8`.
     results: u8,
-    /// Whether any result was a success, also before the equal results.
-    pub(crate) has_succeeded: bool,
 }
 
 // === impl Streak ===
@@ -29,7 +27,6 @@ impl Streak {
             *self = Self {
                 verdict: Some(verdict),
                 results: 1,
-                has_succeeded: self.has_succeeded || !has_failed,
             };
         }
         (self.results >= threshold).then_some(verdict)

@@ -31,6 +31,7 @@ pub(crate) struct TargetState {
     service: Arc<[CheckTarget]>,
     /// The index of the target in `service`.
     index: usize,
+    starts_until: Duration,
     pub(crate) stage: Stage,
     pub(crate) streak: Streak,
     pub(crate) last: Option<LastProbe>,
@@ -95,6 +96,7 @@ impl TargetState {
         Self {
             service: Arc::clone(service),
             index,
+            starts_until: Duration::ZERO,
             stage: Stage::Idle,
             streak: Streak::default(),
             last: None,
@@ -117,13 +119,15 @@ impl TargetState {
         (Arc::clone(&self.service), self.index)
     }
 
-    /// Returns whether `next` gets traffic for the same endpoint without a result of its own. Earlier probes must then
-    /// still count, or repeated registrations could keep a dead instance healthy. Only the first restart after a failure
-    /// gets a new count, as time for its start.
-    fn failures_count_for(&self, next: &CheckTarget) -> bool {
-        let old = self.target();
-        let is_same_target = old.check().probe == next.check().probe && old.endpoint() == next.endpoint();
-        is_same_target && next.is_healthy() && (old.is_healthy() || !self.streak.has_succeeded)
+    /// Gives an instance that may have restarted the time of a full count of failures for its start. It gets no traffic
+    /// for that, but earlier failures must not lead to its removal.
+    pub(crate) fn allow_start(&mut self, now: Duration) {
+        let pace = self.target().check().pace;
+        self.starts_until = now + pace.interval() * pace.fall().into();
+    }
+
+    pub(crate) fn is_starting(&self, now: Duration) -> bool {
+        now < self.starts_until
     }
 
     /// Replaces the target with its newer version.
@@ -212,10 +216,12 @@ impl Targets {
             return false;
         };
         let (old, new) = (state.get().target(), &service[index]);
-        if !old.is_same_probe(new) && !state.get().failures_count_for(new) {
-            return false;
-        }
         if !old.is_same_probe(new) {
+            // A healthy target gets traffic without a result of its own. Earlier failures must then still count, or
+            // repeated registrations could keep a dead instance healthy, also with a new port each time.
+            if !new.is_healthy() {
+                return false;
+            }
             changes.redefined.push(id);
         }
         state.get_mut().update_target(service, index);

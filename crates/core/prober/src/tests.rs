@@ -141,6 +141,54 @@ async fn repeated_registrations_do_not_keep_a_dead_instance_healthy() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn new_ports_do_not_keep_a_dead_instance_healthy() {
+    let failing = || Target::new(1, Refuse).health(Health::Passing);
+    let mut rig = Rig::start(&[failing()]);
+    for port in 81..87 {
+        sleep(seconds(5)).await;
+        rig.set_targets(&[failing().port(port)]);
+    }
+    let (report, at) = rig.next_report().await;
+    assert!(report.verdict == Verdict::Critical && at <= seconds(31), "{at:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn restart_after_a_failure_has_the_start_time_of_its_initial_result() {
+    let starting = |number| {
+        Target::new(number, Refuse)
+            .initial(Verdict::Passing)
+            .health(Health::Unknown)
+    };
+    let mut rig = Rig::start(&[]);
+    sleep(seconds(100)).await;
+    rig.set_targets(&[starting(1), starting(2)]);
+    rig.expect_no_report_for(seconds(27)).await;
+    rig.set_behavior(1, Accept);
+    let (report, at) = rig.next_report().await;
+    assert!(report.verdict == Verdict::Passing && at <= seconds(129), "{at:?}");
+    rig.set_targets(&[starting(2)]);
+    let (report, at) = rig.next_report().await;
+    assert!(report.verdict == Verdict::Critical && at <= seconds(131), "{at:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn restart_that_inherits_failures_passes_soon_after_its_start() {
+    let target = |generation, health| Target::new(1, Refuse).health(health).generation(generation);
+    let mut rig = Rig::start(&[target(1, Health::Passing)]);
+    rig.wait_for_probes(1, 2).await;
+    rig.set_targets(&[target(2, Health::Passing)]);
+    let (report, failed_at) = rig.next_report().await;
+    assert_eq!(report.verdict, Verdict::Critical);
+    rig.set_targets(&[target(2, Health::Critical)]);
+    rig.set_behavior(1, Accept);
+    let (report, at) = rig.next_report().await;
+    assert!(
+        report.verdict == Verdict::Passing && at < failed_at + seconds(3),
+        "{failed_at:?}, {at:?}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn probe_of_the_previous_generation_does_not_fail_a_healthy_instance() {
     let target = |behavior| Target::new(1, behavior).health(Health::Passing).fall(1);
     let mut rig = Rig::start(&[target(Hang)]);
@@ -195,20 +243,20 @@ async fn shorter_interval_applies_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_the_first_restart_after_a_failure_restarts_the_count() {
+async fn failures_count_for_a_generation_that_starts_healthy() {
     let failing = |generation, health| Target::new(1, Refuse).health(health).generation(generation);
     let mut rig = Rig::start(&[Target::new(1, Accept).health(Health::Passing)]);
     rig.wait_for_probes(1, 2).await;
     rig.set_behavior(1, Refuse);
     rig.next_report().await;
-    for (generation, expected) in [(2, seconds(20)..seconds(31)), (3, seconds(0)..seconds(2))] {
+    for generation in [2, 3] {
         rig.set_targets(&[failing(generation - 1, Health::Critical)]);
         sleep(seconds(1)).await;
         rig.set_targets(&[failing(generation, Health::Passing)]);
         let since = rig.elapsed();
         let (report, at) = rig.next_report().await;
         assert_eq!(report.generation.get(), generation);
-        assert!(expected.contains(&at.saturating_sub(since)), "{since:?}, {at:?}");
+        assert!(at < since + seconds(2), "{since:?}, {at:?}");
     }
 }
 

@@ -15,8 +15,8 @@ use std::{
 
 use futures::{FutureExt as _, future::BoxFuture};
 use quorate_model::{
-    Availability, Check, Clock, Endpoint, Generation, Health, Instance, InstanceKey, InstanceParts, InstanceSpec, Pace,
-    PaceParts, Port, Probe, Revision, SpecParts, Vantage, Verdict,
+    Availability, Check, Checks, Clock, Endpoint, Generation, Health, Instance, InstanceKey, InstanceParts,
+    InstanceSpec, Pace, PaceParts, Port, Probe, Revision, SpecParts, Vantage, Verdict,
 };
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
@@ -244,10 +244,28 @@ impl Target {
         Self { inner, ..self }
     }
 
+    pub(super) fn port(self, port: u16) -> Self {
+        let endpoint = Endpoint {
+            port: port.try_into().unwrap(),
+            ..self.inner.endpoint().clone()
+        };
+        self.with_spec(|spec| spec.endpoints = endpoint.into())
+    }
+
+    pub(super) fn initial(self, verdict: Verdict) -> Self {
+        let (check, mut options) = (self.inner.check().clone(), self.inner.options().clone());
+        options.initial = Some(verdict);
+        self.with_spec(|spec| spec.checks = Checks::with_options(vec![(check, options)]).unwrap())
+    }
+
     fn check(self, check: Check) -> Self {
+        self.with_spec(|spec| spec.checks = vec![check].try_into().unwrap())
+    }
+
+    fn with_spec(self, change: impl FnOnce(&mut SpecParts)) -> Self {
         self.with_parts(|parts| {
             let mut spec = parts.spec.clone().into_parts();
-            spec.checks = vec![check].try_into().unwrap();
+            change(&mut spec);
             parts.spec = InstanceSpec::new(spec).unwrap();
         })
     }

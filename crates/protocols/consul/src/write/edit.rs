@@ -52,7 +52,8 @@ pub(super) struct Edit {
     pub(super) attributes: Attributes,
     /// The status and the output of the checks that clients report, by name. A new generation starts without them.
     pub(super) results: BTreeMap<String, (Verdict, String)>,
-    /// The checks that clients see as critical. As in Consul, the `Status` of a repeated definition does not apply to them.
+    /// The checks that clients see as critical, or will after a rename. As in Consul, the `Status` of a repeated definition
+    /// does not apply to them.
     critical: BTreeSet<String>,
     /// The registration before the change.
     before: Option<Arc<Instance>>,
