@@ -107,10 +107,7 @@ impl Shares {
     }
 
     fn add(self: &Arc<Self>, mut usage: MutexGuard<'_, Usage>, caller: CallerKey, amount: usize) -> Share {
-        usage.total += amount;
-        if amount > 0 {
-            *usage.by_caller.entry(caller).or_default() += amount;
-        }
+        usage.add(caller, amount);
         drop(usage);
         Share {
             shares: Arc::clone(self),
@@ -129,31 +126,61 @@ impl Shares {
         self.usage().by_caller.get(&caller).copied().unwrap_or_default()
     }
 
+    /// The part of the limit that no caller uses.
+    pub fn free(&self) -> usize {
+        self.max.saturating_sub(self.usage().total)
+    }
+
     fn usage(&self) -> MutexGuard<'_, Usage> {
         self.usage.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+// === impl Usage ===
+
+impl Usage {
+    fn add(&mut self, caller: CallerKey, amount: usize) {
+        self.total += amount;
+        if amount > 0 {
+            *self.by_caller.entry(caller).or_default() += amount;
+        }
+    }
+
+    /// `amount` must not be 0.
+    fn subtract(&mut self, caller: CallerKey, amount: usize) {
+        self.total -= amount;
+        let used = self.by_caller.get_mut(&caller);
+        let used = used.expect("a caller has an entry while it uses something");
+        *used -= amount;
+        if *used == 0 {
+            self.by_caller.remove(&caller);
+        }
     }
 }
 
 // === impl Share ===
 
 impl Share {
-    pub(crate) fn caller(&self) -> CallerKey {
+    /// The caller towards which this part counts.
+    pub fn caller(&self) -> CallerKey {
         self.caller
+    }
+
+    /// Counts this part towards `caller` from now on, even beyond the share of that caller.
+    pub fn transfer(&mut self, caller: CallerKey) {
+        if self.amount > 0 {
+            let mut usage = self.shares.usage();
+            usage.subtract(self.caller, self.amount);
+            usage.add(caller, self.amount);
+        }
+        self.caller = caller;
     }
 }
 
 impl Drop for Share {
     fn drop(&mut self) {
-        if self.amount == 0 {
-            return;
-        }
-        let mut usage = self.shares.usage();
-        usage.total -= self.amount;
-        let used = usage.by_caller.get_mut(&self.caller);
-        let used = used.expect("a caller has an entry while it uses something");
-        *used -= self.amount;
-        if *used == 0 {
-            usage.by_caller.remove(&self.caller);
+        if self.amount > 0 {
+            self.shares.usage().subtract(self.caller, self.amount);
         }
     }
 }

@@ -3,6 +3,7 @@
 //! HTTP/2 allows a client to send requests and read nothing of the responses. This module passes a long response to the
 //! connection piece by piece. If the client does not read a piece, the rest is dropped.
 
+mod shared_bytes;
 mod stream_memory;
 
 use std::{
@@ -25,6 +26,7 @@ use quorate_registry::{CallerKey, CallerLimit, LimitReached, LimitReports, Share
 use tokio::time::{Instant, sleep};
 
 use crate::{Error, Reason};
+use shared_bytes::{SharedBytes, SharedUse};
 use stream_memory::{StreamMemory, StreamShare};
 
 pub use stream_memory::WAITING_LEN_MIN;
@@ -69,7 +71,7 @@ pub struct UnreadResponses {
     shares: Arc<Shares>,
     /// For callers with few unread bytes, while other callers fill `shares`.
     reserve: Arc<Shares>,
-    /// The same for messages of streams.
+    /// Divides the limit for the messages of streams between callers.
     streams: Arc<StreamMemory>,
     /// Locked only for responses in several pieces.
     responses: Mutex<Responses>,
@@ -88,15 +90,6 @@ struct Responses {
 struct Reservation {
     len: usize,
     total: Arc<AtomicUsize>,
-}
-
-/// Bytes that several responses share. They count once, and not while only a cache has them.
-#[derive(Debug)]
-struct SharedBytes {
-    /// Keeps other bytes from getting the same address.
-    _bytes: Bytes,
-    _reservation: Reservation,
-    _share: Share,
 }
 
 /// A response in several pieces. Its body drops it.
@@ -133,7 +126,7 @@ struct State {
 
 #[derive(Debug)]
 struct Rest {
-    _shared: Option<Arc<SharedBytes>>,
+    _shared: Option<SharedUse>,
     bytes: Chain<Bytes, Bytes>,
     _reservation: Reservation,
     /// Absent for a message of a stream.
@@ -169,15 +162,25 @@ impl UnreadResponses {
     }
 
     fn acquire(&self, caller: CallerKey, len: usize) -> Result<Share, Error> {
-        self.shares.acquire(caller, len).or_else(|reached| {
+        self.shares.acquire_unreported(caller, len).or_else(|reached| {
             let has_few = self.shares.used_by(caller) + self.reserve.used_by(caller) < self.len_max / FEW_BYTES_DIVISOR;
-            let reserved = has_few.then(|| self.reserve.acquire_unreported(caller, len).ok());
-            reserved.flatten().ok_or_else(|| self.refused(reached))
+            // As with all shares, a quarter remains for other callers.
+            let fits = len <= self.reserve.free() / 4 * 3;
+            if has_few
+                && fits
+                && let Ok(share) = self.reserve.acquire_unreported(caller, len)
+            {
+                return Ok(share);
+            }
+            if let LimitReached::Caller { .. } = reached {
+                self.shares.report(caller);
+            }
+            Err(self.refused(reached))
         })
     }
 
-    /// Counts bytes that many responses share once, towards the first caller, until the last response is read.
-    fn share(&self, caller: CallerKey, bytes: &Bytes) -> Result<Option<Arc<SharedBytes>>, Error> {
+    /// Counts bytes that many responses share once, until the last response is read.
+    fn share(&self, caller: CallerKey, bytes: &Bytes) -> Result<Option<SharedUse>, Error> {
         if bytes.is_empty() {
             return Ok(None);
         }
@@ -187,15 +190,13 @@ impl UnreadResponses {
             .entry((bytes.as_ptr().addr(), bytes.len()))
             .or_default();
         if let Some(shared) = known.upgrade() {
-            return Ok(Some(shared));
+            return Ok(Some(SharedUse::new(shared, caller)));
         }
-        let shared = Arc::new(SharedBytes {
-            _bytes: bytes.clone(),
-            _share: self.acquire(caller, bytes.len())?,
-            _reservation: Reservation::new(bytes.len(), &self.len),
-        });
-        *known = Arc::downgrade(&shared);
-        Ok(Some(shared))
+        let share = self.acquire(caller, bytes.len())?;
+        let reservation = Reservation::new(bytes.len(), &self.len);
+        let counted = Arc::new(SharedBytes::new(bytes.clone(), reservation, share));
+        *known = Arc::downgrade(&counted);
+        Ok(Some(SharedUse::new(counted, caller)))
     }
 
     /// Registers a response, which consists of its own bytes and of bytes whose clones other responses may have. Fails if

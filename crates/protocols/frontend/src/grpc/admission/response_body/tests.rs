@@ -152,8 +152,23 @@ fn reserve_serves_only_callers_with_few_unread_bytes() {
     let hold = |caller, len| hold_shared(&responses, caller, vec![0; len]);
     let _all = hold(CallerKey::Administrator, 8 * MIB).unwrap();
     assert!(hold(CallerKey::Administrator, MIB / 2).is_err());
+    assert!(
+        hold(CallerKey::Unknown, 2 * MIB).is_err(),
+        "one response took the whole reserve"
+    );
     let _reserved = hold(CallerKey::Unknown, MIB / 2).unwrap();
     assert!(hold(CallerKey::Unknown, MIB / 2).is_err());
+}
+
+#[test]
+fn shared_bytes_count_towards_the_caller_that_does_not_read() {
+    let (responses, mut stalled) = (responses(8 * MIB), Vec::new());
+    for _ in 0..20 {
+        let bytes = Bytes::from(vec![0; MIB]);
+        let _read = hold_shared(&responses, CallerKey::Administrator, bytes.clone()).unwrap();
+        stalled.extend(hold_shared(&responses, CallerKey::Unknown, bytes));
+    }
+    assert_eq!(stalled.len(), 6);
 }
 
 #[test]
