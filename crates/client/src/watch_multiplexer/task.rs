@@ -41,7 +41,7 @@ pub(crate) const RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
 /// attempt.
 pub(crate) const STABLE_AFTER: Duration = Duration::from_secs(1);
 
-/// Consecutive rounds in which all members reject the stream, before the watches fail.
+/// Consecutive rounds in which all members reject the stream, or most deny access, before the watches fail.
 const REFUSED_ROUNDS_MAX: u32 = 3;
 
 /// Runs the watches of a client until all handles are dropped.
@@ -65,6 +65,8 @@ pub(super) struct Task {
     tried: Vec<MemberAddress>,
     /// Whether any of them may succeed later.
     may_succeed_later: bool,
+    /// The errors of those members that have denied access.
+    denials: Vec<Error>,
     refused_rounds: u32,
     /// Delays between rounds since the last event.
     backoff: Backoff,
@@ -100,6 +102,7 @@ impl Task {
             check_silence_at: None,
             tried: Vec::new(),
             may_succeed_later: false,
+            denials: Vec::new(),
             refused_rounds: 0,
             backoff: new_backoff(),
             retry_after: Duration::ZERO,
@@ -367,7 +370,13 @@ impl Task {
 
     /// Records that a member failed. Starts a delay once all members have failed.
     fn record_failure(&mut self, member: &MemberChannel, error: &Error) {
+        if self.tried.is_empty() {
+            self.denials.clear();
+        }
         self.tried.push(member.address().clone());
+        if let Error::AccessDenied { .. } = error {
+            self.denials.push(error.clone());
+        }
         self.may_succeed_later |= match error {
             Error::Refused { .. } | Error::AccessDenied { .. } | Error::WrongCluster { .. } => false,
             Error::InvalidArgument { .. }
@@ -381,14 +390,19 @@ impl Task {
         if !self.rpc.all_members_tried(&self.tried) {
             return;
         }
-        self.refused_rounds = if self.may_succeed_later {
+        // A member that is down or cut off must not hide that a majority denies access.
+        let denial = self
+            .denials
+            .last()
+            .filter(|_| self.denials.len() * 2 > self.tried.len());
+        self.refused_rounds = if self.may_succeed_later && denial.is_none() {
             0
         } else {
             self.refused_rounds + 1
         };
         if self.refused_rounds >= REFUSED_ROUNDS_MAX {
             for (_, entry) in self.entries.drain() {
-                entry.end(error.clone());
+                entry.end(denial.unwrap_or(error).clone());
             }
             self.refused_rounds = 0;
         }

@@ -7,7 +7,7 @@ use quorate_proto::{
     cluster::{SaveSnapshotRequest, cluster_client::ClusterClient},
     registry::{self as reg, leases_client::LeasesClient},
 };
-use quorate_tests::{Cluster, READY_WITHIN, ensure, eventually};
+use quorate_tests::{Cluster, READY_WITHIN, ensure, eventually, run_with};
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Streaming, transport::Endpoint};
@@ -146,8 +146,18 @@ async fn unknown_token_is_refused_for_good_only_with_a_quorum() {
     };
     expect("UNAUTHENTICATED").await;
     cluster.member(1).kill();
+    let endpoints = [1, 2, 3]
+        .map(|number| cluster.member(number).addresses().client.to_string())
+        .join(",");
+    let variables = [("QUORATE_ENDPOINTS", &*endpoints), ("QUORATE_TOKEN", &token.secret)];
+    let watch = run_with(["watch", SERVICE, "--timeout=20s"], &variables)
+        .await
+        .exited_with(1);
+    assert!(watch.stderr.contains("revoked"), "{}", watch.stderr);
     cluster.member(2).kill();
     expect("NOT_READY").await;
+    let error = holder.call("cluster.v1.Access/CheckAccess", Vec::new()).await.error;
+    assert_eq!(error.as_ref().map(reason), Some("NOT_READY"));
 }
 
 #[tokio::test]

@@ -11,7 +11,7 @@ use rand::RngExt as _;
 
 use crate::{
     CallerRegistry, Error, RefusedCallerList, Registry, WithHeader,
-    access::{Caller, Credential, Grants, RequestSource, hash_imported, hash_secret, target_of},
+    access::{Caller, Credential, Grants, RequestSource, TokenProblem, hash_imported, hash_secret, target_of},
     registry::Shared,
     route::Retry,
 };
@@ -77,12 +77,16 @@ impl CallerRegistry {
     /// Whether access is enforced, the caller's permissions, and the protection of the peer ports. Requires no token,
     /// so that a caller can find out why it is refused.
     pub async fn check_access(&self, time_left: Duration) -> Result<WithHeader<AccessStatus>, Error> {
-        // A new token may not have arrived at this member yet. Without a quorum, the current view has to be sufficient.
-        self.confirm(&self.shared.deadline(time_left)).await;
+        // A new token may not have arrived at this member yet.
+        let is_confirmed = self.confirm(&self.shared.deadline(time_left)).await;
         let view = self.shared.reader.current_view();
         let access = view.state.access();
         let grants = self.caller.grants(access, self.shared.clock.wall_ms());
         let problem = grants.as_ref().err().filter(|_| self.caller.has_credential());
+        let may_be_new = matches!(problem, Some(TokenProblem::Unknown | TokenProblem::NotImported));
+        if may_be_new && !is_confirmed && access.is_enforced() {
+            return Err(Error::UnconfirmedToken);
+        }
         let value = AccessStatus {
             is_enforced: access.is_enforced(),
             token: self.caller.token_id().filter(|_| grants.is_ok()),
