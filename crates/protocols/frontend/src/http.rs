@@ -16,6 +16,7 @@ mod metrics;
 mod openapi;
 mod parameters;
 mod raw;
+mod reads;
 mod routes;
 mod rpc;
 mod simple;
@@ -38,7 +39,7 @@ use quorate_registry::InstanceClient;
 use tokio::sync::watch::Receiver;
 
 use crate::{grpc, grpc::Services};
-use json::RecentJson;
+use reads::Reads;
 use simple::Calls;
 use watch::RecentEvents;
 
@@ -54,7 +55,7 @@ const GRPC: &[u8] = b"application/grpc";
 struct Shared {
     gateway: Gateway,
     services: Services,
-    recent: RecentJson,
+    reads: Reads,
     recent_events: RecentEvents,
     calls: Calls,
     serving: Receiver<bool>,
@@ -66,7 +67,7 @@ pub fn router(gateway: Gateway, services: Services, serving: Receiver<bool>, ins
     let shared = Arc::new(Shared {
         gateway,
         services,
-        recent: RecentJson::default(),
+        reads: Reads::default(),
         recent_events: RecentEvents::default(),
         calls: Calls::new(instances),
         serving,

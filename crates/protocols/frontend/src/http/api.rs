@@ -18,8 +18,7 @@ use quorate_proto::{
 use super::{
     Endpoint, HttpRequest, conditions,
     error::{Failure, JSON},
-    json::{self, RecentJson},
-    parameters, raw,
+    json, parameters, raw,
     routes::{Kind, Route, Verb, routes},
     rpc::Rpc,
     watch,
@@ -94,26 +93,24 @@ impl Translation {
         if route.kind == Kind::File {
             return download(&request.rpc, method, message).await;
         }
-        let (text, entity_tag) = if route.verb == Verb::Get {
-            let key = RecentJson::key(method.path, &message);
-            let response = request.rpc.unary(method, message).await?;
-            let entity_tag = conditions::has_entity_tag(&route).then(|| conditions::entity_tag(&route, &response));
-            if is_raw {
-                let mut response = raw::response(request.call(), response)?;
-                response
-                    .headers_mut()
-                    .extend(entity_tag.flatten().map(|tag| (ETAG, tag)));
-                return Ok(response);
-            }
-            let text = request.shared.recent.to_json(key, descriptor.output(), &response);
-            (text, entity_tag.flatten())
+        let (mut response, entity_tag) = if route.verb == Verb::Get {
+            let (response, encoded) = if is_raw {
+                let encoded = request.rpc.unary(method, message).await?;
+                (raw::response(request.call(), encoded.clone())?, encoded)
+            } else {
+                let reads = &request.shared.reads;
+                let (encoded, text) = reads.read(&request.rpc, method, message, descriptor.output()).await?;
+                (json_response(request.call(), text)?, encoded)
+            };
+            let entity_tag = conditions::has_entity_tag(&route).then(|| conditions::entity_tag(&route, &encoded));
+            (response, entity_tag.flatten())
         } else {
             let response = request.rpc.unary(method, message).await?;
             let AnyResponse { header } = AnyResponse::decode(response.clone()).map_err(|error| internal(&error))?;
             wait_applied(request.call(), header).await;
-            (json::to_json(descriptor.output(), &response), None)
+            let text = json::to_json(descriptor.output(), &response).map_err(|error| internal(&error))?;
+            (json_response(request.call(), text)?, None)
         };
-        let mut response = json_response(request.call(), text.map_err(|error| internal(&error))?)?;
         response.headers_mut().extend(entity_tag.map(|tag| (ETAG, tag)));
         Ok(response)
     }
@@ -158,6 +155,6 @@ pub(super) fn json_response(call: &Call, mut text: Vec<u8>) -> Result<Response, 
     Ok(response)
 }
 
-fn internal(error: &prost::DecodeError) -> tonic::Status {
+pub(super) fn internal(error: &prost::DecodeError) -> tonic::Status {
     Reason::Internal.status(format!("the response of the service is not valid: {error}"))
 }

@@ -35,6 +35,11 @@ impl RecentJson {
         (request.len() <= REQUEST_LEN_MAX).then(|| [method.as_bytes(), request].concat())
     }
 
+    /// Whether the JSON of this response is kept.
+    pub(in crate::http) fn contains(&self, key: &Vec<u8>, response: &[u8]) -> bool {
+        split_header(response).is_some_and(|(_, message)| self.0.get(key, |known| known == message).is_some())
+    }
+
     /// The JSON of an encoded response to the request with this key.
     pub(in crate::http) fn to_json(
         &self,
