@@ -8,6 +8,7 @@ mod churn;
 mod join;
 mod keep;
 mod names;
+mod readiness;
 mod rejoin;
 mod removal;
 mod replace;

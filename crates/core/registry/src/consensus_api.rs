@@ -13,6 +13,8 @@ pub(crate) trait ConsensusApi: Clone + Send + Sync + 'static {
 
     fn is_isolated(&self) -> bool;
 
+    fn may_be_isolated(&self) -> bool;
+
     fn is_outpaced(&self) -> bool;
 
     fn is_reached_by_leader(&self) -> bool;
@@ -70,6 +72,10 @@ impl ConsensusApi for Consensus {
 
     fn is_isolated(&self) -> bool {
         self.is_isolated()
+    }
+
+    fn may_be_isolated(&self) -> bool {
+        self.may_be_isolated()
     }
 
     fn is_outpaced(&self) -> bool {

@@ -250,6 +250,10 @@ impl ConsensusApi for ScriptedConsensus {
         false
     }
 
+    fn may_be_isolated(&self) -> bool {
+        false
+    }
+
     fn is_outpaced(&self) -> bool {
         *self.shared.is_outpaced.lock().unwrap()
     }

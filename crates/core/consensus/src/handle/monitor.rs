@@ -105,6 +105,14 @@ impl Consensus {
         self.health.isolated.get()
     }
 
+    /// Whether this member is isolated, or has yet to draw its conclusion from a report of the leader. After a restart,
+    /// the leader reports the link as down until its next test.
+    pub fn may_be_isolated(&self) -> bool {
+        let leader = self.leader();
+        let is_tested = leader.and_then(|id| self.health.with_link(id, |link| link.is_tested()));
+        is_tested == Some(false) || self.topology().is_isolated(self.identity.member_id, leader) || self.is_isolated()
+    }
+
     /// Returns the reachable voters that work with a quorum, the best first. Empty while this member leads.
     pub fn peers_with_quorum(&self) -> Vec<MemberId> {
         self.topology().peers_with_quorum(self.identity.member_id)

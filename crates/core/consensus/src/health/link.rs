@@ -123,6 +123,11 @@ impl LinkHistory {
         }
     }
 
+    /// Whether a short test has passed or failed.
+    pub(crate) fn is_tested(&self) -> bool {
+        self.working_since.is_some() || self.failing_since.is_some()
+    }
+
     /// Whether each of the last round trips has taken at least `time`.
     pub(crate) fn is_slower_than(&self, time: Duration) -> bool {
         let last = self.round_trips.iter().rev().take(SLOW_TESTS);

@@ -49,8 +49,10 @@ async fn run(reader: Reader<impl ConsensusApi>, readiness: Readiness) {
         } else if leader_requests.is_overdue(now) && reader.consensus.leader_responds() {
             leader_requests.warn();
         }
-        let fresh_as_of = leader_requests.limit_freshness(reader.freshness.as_of());
-        readiness.record_measurement(fresh_as_of);
+        // An isolated member refuses requests, so an earlier confirmation must not make it ready.
+        if readiness.is_ready() || !reader.consensus.may_be_isolated() {
+            readiness.record_measurement(leader_requests.limit_freshness(reader.freshness.as_of()));
+        }
         sleep_until(next_at).await;
     }
 }
