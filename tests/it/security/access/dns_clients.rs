@@ -62,6 +62,28 @@ async fn dns_clients_have_the_permissions_of_the_token_in_the_file() {
 }
 
 #[tokio::test]
+#[ignore = "long: dns"]
+async fn unknown_token_gets_servfail_without_a_quorum() {
+    let files = TempDir::with_prefix("quorate-test-").unwrap();
+    let path = files.path().join("token");
+    fs::write(&path, TokenText::new(TokenId::from_random(7), [7; 32]).reveal()).unwrap();
+    let cluster = dns::start(3, &format!("dns_token_file = '{}'\n", path.display())).await;
+    enforce(&cluster).await;
+    let dns = DnsClient::of(&cluster, 3);
+    let expect = async |expected| {
+        eventually(READY_WITHIN, "the response has the expected code", async || {
+            let found = dns.ask("web.service.quorate.", RecordType::A).await;
+            ensure(found == (expected, vec![]), format!("{found:?}"))
+        })
+        .await;
+    };
+    expect(ResponseCode::Refused).await;
+    cluster.member(1).kill();
+    cluster.member(2).kill();
+    expect(ResponseCode::ServFail).await;
+}
+
+#[tokio::test]
 async fn invalid_and_expiring_tokens_of_ports_are_in_the_log_and_the_metrics() {
     let files = TempDir::with_prefix("quorate-test-").unwrap();
     let path = files.path().join("token");

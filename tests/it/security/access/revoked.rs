@@ -8,6 +8,7 @@ use quorate_proto::{
     registry::{self as reg, leases_client::LeasesClient},
 };
 use quorate_tests::{Cluster, READY_WITHIN, ensure, eventually, run_with};
+use tempfile::TempDir;
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Streaming, transport::Endpoint};
@@ -120,7 +121,9 @@ async fn restarted_or_new_member_never_serves_a_revoked_caller() {
 
 #[tokio::test]
 async fn unknown_token_is_refused_for_good_only_with_a_quorum() {
-    let cluster = Cluster::start(3).await;
+    let files = TempDir::with_prefix("quorate-test-").unwrap();
+    let audit = files.path().join("audit.log");
+    let cluster = Cluster::start_with(3, &format!("audit_file = '{}'\n", audit.display())).await;
     let admin = enforce(&cluster).await;
     set_role(&admin, "reader", &["read */*"]).await;
     let token = create_token(&admin, &["reader"], 0).await;
@@ -143,6 +146,12 @@ async fn unknown_token_is_refused_for_good_only_with_a_quorum() {
             })
             .await;
         }
+        eventually(READY_WITHIN, "the audit file has the same result", async || {
+            let lines = fs::read_to_string(&audit).unwrap();
+            let last = lines.lines().rfind(|line| line.contains("Registry.Register"));
+            ensure(last.is_some_and(|line| line.contains(expected)), format!("{last:?}"))
+        })
+        .await;
     };
     expect("UNAUTHENTICATED").await;
     cluster.member(1).kill();

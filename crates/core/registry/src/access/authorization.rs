@@ -48,7 +48,7 @@ impl Judgement {
 
     /// Without a confirmation, an unknown token may be new. Its client has to use another member, and must not give up.
     fn check_final(&self, is_confirmed: bool) -> Result<(), Error> {
-        let may_be_new = |it: &Refusal| matches!(it, Refusal::Token(TokenProblem::Unknown | TokenProblem::NotImported));
+        let may_be_new = |it: &Refusal| matches!(it, Refusal::Token(problem) if problem.may_be_new_token());
         if is_confirmed || !self.refusals.iter().flatten().any(may_be_new) {
             return Ok(());
         }
@@ -119,7 +119,7 @@ impl CallerRegistry {
             view = self.shared.reader.current_view();
             judged = self.judge(&needs, &view.state);
         }
-        self.record_refusals(&needs, &judged.refusals, deadline).await?;
+        self.record_refusals(&needs, &judged, is_confirmed, deadline).await?;
         judged.check_final(is_confirmed)?;
         match judged.refusals.into_iter().flatten().next() {
             Some(refusal) => Err(refusal.into()),
@@ -184,7 +184,7 @@ impl CallerRegistry {
             state = self.shared.reader.current_view().state;
             judged = self.judge(needs, &state);
         }
-        self.record_refusals(needs, &judged.refusals, deadline).await?;
+        self.record_refusals(needs, &judged, is_confirmed, deadline).await?;
         judged.check_final(is_confirmed)?;
         let verdicts = judged.refusals.into_iter();
         let verdicts = verdicts.map(|refusal| refusal.map_or(Ok(()), |refusal| Err(refusal.into())));
@@ -303,10 +303,11 @@ impl CallerRegistry {
     async fn record_refusals(
         &self,
         needs: &[Needs],
-        refusals: &[Option<Refusal>],
+        judged: &Judgement,
+        is_confirmed: bool,
         deadline: &Deadline,
     ) -> Result<(), Error> {
-        let refused = needs.iter().zip(refusals);
+        let refused = needs.iter().zip(&judged.refusals);
         let refused: Vec<(&Needs, &Refusal)> = refused
             .filter_map(|(needs, refusal)| Some((needs, refusal.as_ref()?)))
             .collect();
@@ -321,7 +322,8 @@ impl CallerRegistry {
                 .collect()
         };
         let audit = audit.begin(&self.caller, clock.wall_ms(), targets, deadline).await?;
-        audit.finish_each(|index| Err(refused[index].1.clone().into()));
+        let unconfirmed = judged.check_final(is_confirmed).err();
+        audit.finish_each(|index| Err(unconfirmed.clone().unwrap_or_else(|| refused[index].1.clone().into())));
         Ok(())
     }
 

@@ -130,6 +130,15 @@ fn hash(secret: &[u8]) -> TokenHash {
     TokenHash::new(digest.as_ref().try_into().expect("SHA-256 has 32 bytes"))
 }
 
+// === impl TokenProblem ===
+
+impl TokenProblem {
+    /// Whether the token may be valid, and has only not arrived at this member yet.
+    pub(crate) fn may_be_new_token(self) -> bool {
+        matches!(self, Self::Unknown | Self::NotImported)
+    }
+}
+
 // === impl AdminToken ===
 
 impl AdminToken {

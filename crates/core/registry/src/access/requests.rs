@@ -11,7 +11,7 @@ use rand::RngExt as _;
 
 use crate::{
     CallerRegistry, Error, RefusedCallerList, Registry, WithHeader,
-    access::{Caller, Credential, Grants, RequestSource, TokenProblem, hash_imported, hash_secret, target_of},
+    access::{Caller, Credential, Grants, RequestSource, hash_imported, hash_secret, target_of},
     registry::Shared,
     route::Retry,
 };
@@ -83,8 +83,7 @@ impl CallerRegistry {
         let access = view.state.access();
         let grants = self.caller.grants(access, self.shared.clock.wall_ms());
         let problem = grants.as_ref().err().filter(|_| self.caller.has_credential());
-        let may_be_new = matches!(problem, Some(TokenProblem::Unknown | TokenProblem::NotImported));
-        if may_be_new && !is_confirmed && access.is_enforced() {
+        if problem.is_some_and(|problem| problem.may_be_new_token()) && !is_confirmed && access.is_enforced() {
             return Err(Error::UnconfirmedToken);
         }
         let value = AccessStatus {
