@@ -31,6 +31,7 @@ pub(crate) struct TargetState {
     service: Arc<[CheckTarget]>,
     /// The index of the target in `service`.
     index: usize,
+    /// The end of the time that [`Self::allow_start`] has given.
     starts_until: Duration,
     pub(crate) stage: Stage,
     pub(crate) streak: Streak,
