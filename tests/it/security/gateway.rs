@@ -10,6 +10,7 @@ mod grpc_limits;
 mod imported_tokens;
 mod occupation;
 mod records;
+mod workers;
 mod xds_rights;
 
 use std::{fs, net::SocketAddr, path::PathBuf};

@@ -107,7 +107,8 @@ impl Call {
     /// The fields of the body. Their memory counts until the request ends.
     pub(crate) async fn fields(&self) -> Result<Fields, Refusal> {
         self.admitted.decode(Fields::memory(self.body.bytes())?).await?;
-        Fields::parse(self.body.bytes())
+        let body = self.body.bytes().to_vec();
+        self.admitted.parse(move || Fields::parse(&body)).await?
     }
 
     /// The registry with the permissions of the client.

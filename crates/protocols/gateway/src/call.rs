@@ -19,13 +19,16 @@ use tokio::{sync::oneshot, task::yield_now, time::Instant};
 use tracing::{Instrument as _, Span};
 
 use crate::{
-    BodyMemory, Error, Failure, Operation, ReadBody, Recipient, RequestBody, Requirement, UnreadResponses, Worker,
-    bodies::DECODED_SMALL_LEN_MAX, deadline::Deadline, gateway::Shared, request_metrics::RequestMetrics,
+    BodyMemory, Class, Error, Failure, Operation, ReadBody, Recipient, RequestBody, Requirement, UnreadResponses,
+    Worker, bodies::DECODED_SMALL_LEN_MAX, deadline::Deadline, gateway::Shared, request_metrics::RequestMetrics,
     turns::Account,
 };
 
 /// The time after which the response to a write no longer waits for a member that lags behind.
 const APPLY_MAX: Duration = Duration::from_secs(3);
+
+/// A request that takes this memory when it is decoded is parsed within some milliseconds.
+const DECODED_SHORT_LEN_MAX: usize = 1 << 20;
 
 /// An admitted request. Cheap to clone.
 ///
@@ -55,6 +58,7 @@ struct Held {
     /// Its place among the requests in progress, or among the blocking ones once it has waited for a change.
     share: Option<Share>,
     decoded: Option<BodyMemory>,
+    is_parsed_by_worker: bool,
     /// How long it has waited for changes.
     blocked_for: Option<Duration>,
 }
@@ -216,8 +220,25 @@ impl Call {
         }
         let (bodies, class) = (&self.0.gateway.bodies, self.0.record.operation.class);
         let decoded = bodies.decode(class, self.caller(), memory, self.time_left()).await?;
-        self.held().decoded = Some(decoded);
+        let mut held = self.held();
+        held.decoded = Some(decoded);
+        // Streams and renewals never wait, and have a lower limit instead.
+        held.is_parsed_by_worker = class == Class::Unary && memory > DECODED_SHORT_LEN_MAX;
         Ok(())
+    }
+
+    /// Runs a step that parses the request. A worker runs the step if [`Call::decode`] has taken much memory.
+    pub async fn parse<T: Send + 'static>(&self, step: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
+        if !self.held().is_parsed_by_worker {
+            return Ok(step());
+        }
+        let worker = Box::pin(self.0.gateway.parsers.enter(self.caller(), self.time_left())).await?;
+        worker.run(step).await
+    }
+
+    /// Waits for a worker that translates a long response to JSON.
+    pub async fn encoder(&self) -> Result<Worker, Error> {
+        self.0.gateway.encoders.enter(self.caller(), self.time_left()).await
     }
 
     /// Takes `memory` bytes for a part of a request that a stream retains, without waiting. None if that is nothing.

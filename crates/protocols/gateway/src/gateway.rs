@@ -70,6 +70,10 @@ pub(crate) struct Shared {
     drain: Drain,
     pub(crate) turns: Arc<Turns>,
     pub(crate) workers: Workers,
+    /// Separate workers, so that a write never waits behind reads.
+    pub(crate) parsers: Workers,
+    /// Separate workers, so that the read of one service never waits behind lists of the catalog.
+    pub(crate) encoders: Workers,
     pub(crate) unread: Arc<UnreadResponses>,
     pub(crate) metrics: RequestMetrics,
     /// By the names of their settings.
@@ -96,7 +100,9 @@ impl Gateway {
             requests: Requests::new(reports),
             blocking: Arc::new(blocking),
             bodies: Bodies::new(reports),
-            workers: Workers::new(threads),
+            workers: Workers::new(threads, "lists and filters"),
+            parsers: Workers::new(threads, "long requests in JSON"),
+            encoders: Workers::new(threads, "long responses in JSON"),
             metrics: RequestMetrics::default(),
             token_files: watch::Sender::default(),
             drain,

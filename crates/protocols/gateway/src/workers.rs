@@ -10,9 +10,13 @@ use tokio::{task::spawn_blocking, time::timeout};
 
 use crate::{Error, Reason};
 
-/// The workers of a member. Their number also limits the memory of responses that are being built.
+/// The workers for one kind of work. Their number also limits the memory of responses that are being built.
 #[derive(Debug)]
-pub(crate) struct Workers(Arc<FairQueue>);
+pub(crate) struct Workers {
+    queue: Arc<FairQueue>,
+    /// The kind of work, for errors.
+    work: &'static str,
+}
 
 /// The permission to do long work, until it is dropped.
 #[derive(Debug)]
@@ -22,16 +26,18 @@ pub struct Worker(Admission);
 
 impl Workers {
     /// One worker for each thread that serves clients, and one more, because no caller gets the last one.
-    pub(crate) fn new(threads: usize) -> Self {
-        Self(Arc::new(FairQueue::with_reserve(threads + 1)))
+    pub(crate) fn new(threads: usize, work: &'static str) -> Self {
+        let queue = Arc::new(FairQueue::with_reserve(threads + 1));
+        Self { queue, work }
     }
 
     /// Waits for a worker. Callers get them in turn.
     pub(crate) async fn enter(&self, caller: CallerKey, time_left: Duration) -> Result<Worker, Error> {
-        let admission = timeout(time_left, self.0.enter(caller, 1)).await;
+        let admission = timeout(time_left, self.queue.enter(caller, 1)).await;
         admission.map(Worker).map_err(|_| {
-            let message = "this member has reached its limit of lists and filters: request fewer at a time, or use \
-                           another member";
+            let work = self.work;
+            let message =
+                format!("this member has reached its limit of {work}: request fewer at a time, or use another member");
             Error::new(Reason::Overloaded, message)
         })
     }
@@ -61,7 +67,7 @@ mod tests {
 
     #[tokio::test]
     async fn work_of_one_caller_delays_neither_the_runtime_nor_another_caller() {
-        let (workers, time) = (Workers::new(1), Duration::from_secs(60));
+        let (workers, time) = (Workers::new(1, "lists"), Duration::from_secs(60));
         let (finish, finished) = std::sync::mpsc::channel();
         let worker = workers.enter(CallerKey::Unknown, time).await.unwrap();
         // The client leaves while the work continues.

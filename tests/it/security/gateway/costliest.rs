@@ -1,4 +1,4 @@
-//! The costliest requests for each row of the route tables, from callers that may do nothing or only read.
+//! The costliest requests for each row of the route tables, from callers that may do nothing.
 
 use std::{sync::LazyLock, time::Duration};
 
@@ -70,37 +70,6 @@ async fn no_route_lets_a_caller_without_rights_take_memory_or_cause_a_lapse() {
     report_figure(format_args!(
         "{count} floods of {CONCURRENT} calls have grown the member by {growth} MiB"
     ));
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: routes"]
-async fn long_responses_in_json_cause_no_lapse() {
-    const INSTANCES: usize = 1_200;
-    let fixture = Fixture::enforcing("client_threads = 1").await;
-    let tags: Vec<_> = (0..64).map(|number| format!("t{number}")).collect();
-    let item = |id: usize| json!({"register": {"service": "big", "id": id.to_string(), "endpoints": instance()["endpoints"], "tags": tags}});
-    for first in (0..INSTANCES).step_by(100) {
-        let batch = json!({"items": (first..first + 100).map(item).collect::<Vec<_>>()});
-        fixture.admin().send("POST", "/v1/batch", batch.to_string()).await.ok();
-    }
-    let reader = fixture
-        .admin()
-        .with_token(&fixture.token("reader", &["read */*"]).await);
-    let mut renewals = JoinSet::new();
-    renewals.spawn(renew_forever(fixture.admin(), register_service(&fixture).await));
-    let before = revision(&fixture).await;
-
-    let reads = tags[..12]
-        .iter()
-        .map(async |tag| reader.get(&format!("/v1/services/big/instances?tag={tag}")).await);
-    let mut responses = join_all(reads).await;
-    // On a slow machine, the last requests reach their time limit in the queue.
-    responses.retain(|response| response.status.is_success() || response.reason() != "OVERLOADED");
-    assert!(!responses.is_empty());
-    for response in responses {
-        assert_eq!(response.ok()["instances"].as_array().unwrap().len(), INSTANCES);
-    }
-    assert_eq!(revision(&fixture).await, before, "the lease has lapsed");
 }
 
 /// The rows of all tables. DNS comes last, when the member has noticed the token in its file.

@@ -58,7 +58,11 @@ pub(crate) async fn apply(call: Arc<Call>) -> Result<Response, Refusal> {
     // The values are copied when they are decoded, and again into the command.
     let memory = json_memory(call.body()) + 2 * call.body().len();
     call.admitted.decode(memory).await?;
-    let transaction = Transaction::parse(call.body())?;
+    let request = Arc::clone(&call);
+    let transaction = call
+        .admitted
+        .parse(move || Transaction::parse(request.body()))
+        .await??;
     call.check_scope()?;
     let verbs: Vec<Verb> = transaction.operations.iter().map(|it| it.verb.clone()).collect();
     if transaction.writes && transaction.invalid.is_empty() {

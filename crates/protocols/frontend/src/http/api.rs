@@ -12,12 +12,11 @@ use quorate_model::Revision;
 use quorate_proto::{
     cluster::{SaveSnapshotResponse, save_snapshot_response::Part},
     registry::ResponseHeader,
-    status::Reason,
 };
 
 use super::{
     Endpoint, HttpRequest, conditions,
-    error::{Failure, JSON},
+    error::{Failure, JSON, internal},
     json, parameters, raw,
     routes::{Kind, Route, Verb, routes},
     rpc::Rpc,
@@ -89,7 +88,9 @@ impl Translation {
         if conditions::is_conditional(&descriptor.input()) {
             conditions::add_condition(&mut fields, &request.head.headers)?;
         }
-        let message = json::message_from(&descriptor.input(), fields, route.nested)?.encode_to_vec();
+        let input = descriptor.input();
+        let encode = move || json::message_from(&input, fields, route.nested).map(|message| message.encode_to_vec());
+        let message = request.call().parse(encode).await??;
         if route.kind == Kind::File {
             return download(&request.rpc, method, message).await;
         }
@@ -153,8 +154,4 @@ pub(super) fn json_response(call: &Call, mut text: Vec<u8>) -> Result<Response, 
     headers.insert(CONTENT_TYPE, JSON);
     headers.insert(CONTENT_LENGTH, len.into());
     Ok(response)
-}
-
-pub(super) fn internal(error: &prost::DecodeError) -> tonic::Status {
-    Reason::Internal.status(format!("the response of the service is not valid: {error}"))
 }

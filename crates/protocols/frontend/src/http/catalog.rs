@@ -27,6 +27,27 @@ pub(super) struct InstanceList<'a> {
     _worker: Worker,
 }
 
+/// Waits until this member can respond with the consistency of `query`, so that the list does not wait with a worker.
+pub(super) async fn wait_for_consistency(rpc: &Rpc, query: &ResolveRequest) -> Result<(), Status> {
+    if query.consistency.is_none() {
+        return Ok(());
+    }
+    if query.service.is_empty() {
+        let request = ListServicesRequest {
+            page_size: 1,
+            ..services_request(query)
+        };
+        let _: ListServicesResponse = rpc.ask("Registry/ListServices", &request).await?;
+    } else {
+        let request = ResolveRequest {
+            page_size: 1,
+            ..query.clone()
+        };
+        let _: ResolveResponse = rpc.ask("Registry/Resolve", &request).await?;
+    }
+    Ok(())
+}
+
 // === impl InstanceList ===
 
 impl<'a> InstanceList<'a> {
@@ -89,11 +110,7 @@ impl<'a> InstanceList<'a> {
             self.rpc.call.registry().count_reader(&namespace.unwrap_or_default());
         }
         let mut names = Vec::new();
-        let mut request = ListServicesRequest {
-            namespace: query.namespace.clone(),
-            consistency: query.consistency,
-            ..ListServicesRequest::default()
-        };
+        let mut request = services_request(query);
         loop {
             let page: ListServicesResponse = self.rpc.ask("Registry/ListServices", &request).await?;
             names.extend(page.services.into_iter().map(|service| service.name));
@@ -103,6 +120,14 @@ impl<'a> InstanceList<'a> {
             request.page_token = page.next_page_token;
             yield_now().await;
         }
+    }
+}
+
+fn services_request(query: &ResolveRequest) -> ListServicesRequest {
+    ListServicesRequest {
+        namespace: query.namespace.clone(),
+        consistency: query.consistency,
+        ..ListServicesRequest::default()
     }
 }
 

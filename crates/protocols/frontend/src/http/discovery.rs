@@ -11,7 +11,12 @@ use quorate_model::traffic::{CHECK_PROTOCOL, NO_PORT_PROTOCOL};
 use quorate_proto::registry::{Availability, Health, Include, Instance, Liveness, ResolveRequest};
 use serde::Serialize;
 
-use super::{Endpoint, HttpRequest, api::json_response, catalog::InstanceList, error::Failure, json};
+use super::{
+    Endpoint, HttpRequest,
+    api::json_response,
+    catalog::{InstanceList, wait_for_consistency},
+    error::Failure,
+};
 
 const PATH: &str = "/v1/sd/prometheus";
 
@@ -39,10 +44,12 @@ pub(super) fn endpoint() -> Endpoint {
 
 /// All instances in any state, unless the query selects some: an instance that does not work has to remain a target.
 async fn targets(mut request: HttpRequest) -> Result<Response, Failure> {
-    let mut query: ResolveRequest = json::typed("ResolveRequest", request.take_fields().await?)?;
+    let fields = request.take_fields().await?;
+    let mut query: ResolveRequest = request.parse("ResolveRequest", fields).await?;
     if query.include == i32::from(Include::Unspecified) {
         query.include = Include::All.into();
     }
+    wait_for_consistency(&request.rpc, &query).await?;
     let (port, protocol) = (query.port, query.protocol.clone());
     let mut groups = InstanceList::new(&request.rpc).await?;
     groups.add(query, |instance| group(instance, port, &protocol)).await?;

@@ -17,7 +17,7 @@ use quorate_gateway::{
 use quorate_proto::status::Reason;
 use serde_json::{Map, Value as Json};
 
-use super::{Shared, error::Failure, parameters, rpc::Rpc};
+use super::{Shared, error::Failure, json, parameters, rpc::Rpc};
 
 /// The memory of a request for each byte of its body, apart from its JSON tree: the body becomes a message with
 /// descriptors, an encoded one, and a decoded one.
@@ -156,14 +156,13 @@ impl HttpRequest {
             Some(body) => call.read(body).await?,
             None => ReadBody::default(),
         };
-        // Editors on Windows begin files with a byte-order mark.
-        let text = body.bytes().strip_prefix("\u{feff}".as_bytes()).unwrap_or(body.bytes());
+        let text = text_of(&body);
         let tree_memory = if is_raw { 0 } else { json_memory(text) }.max(text.len() * MEMORY_PER_BYTE);
         call.decode(tree_memory + parameters::query_memory(query)).await?;
         let mut fields = if is_raw {
             Map::from_iter([("value".to_owned(), BASE64_STANDARD.encode(body.bytes()).into())])
         } else {
-            parse_object(text)?
+            call.parse(move || parse_object(text_of(&body))).await??
         };
         parameters::add_query(&mut fields, query)?;
         if let Some(path_parameters) = self.path_parameters.take() {
@@ -171,6 +170,19 @@ impl HttpRequest {
         }
         Ok(fields)
     }
+
+    /// Parses fields of this request as the message `name` of the registry.
+    pub(super) async fn parse<M>(&self, name: &'static str, fields: Map<String, Json>) -> Result<M, Failure>
+    where
+        M: prost::Message + Default + 'static,
+    {
+        Ok(self.call().parse(move || json::typed(name, fields)).await??)
+    }
+}
+
+/// Editors on Windows begin files with a byte-order mark.
+fn text_of(body: &ReadBody) -> &[u8] {
+    body.bytes().strip_prefix("\u{feff}".as_bytes()).unwrap_or(body.bytes())
 }
 
 /// An empty text is an object without fields. So is `null`, which generated clients send for a body that is not set.

@@ -27,6 +27,10 @@ pub(crate) struct Failure {
     mark: Option<(&'static str, Json)>,
 }
 
+pub(super) fn internal(error: &prost::DecodeError) -> Status {
+    Reason::Internal.status(format!("the response of the service is not valid: {error}"))
+}
+
 // === impl Failure ===
 
 impl Failure {

@@ -9,20 +9,24 @@ use quorate_proto::status::Reason;
 use quorate_registry::FairQueue;
 use tokio::time::timeout;
 
-use super::{api::internal, error::Failure, json::RecentJson, rpc::Rpc};
+use super::{
+    error::{Failure, internal},
+    json::RecentJson,
+    rpc::Rpc,
+};
 use crate::grpc::Method;
 
 /// The translation of a response of this length takes some milliseconds.
 const SHORT_LEN_MAX: usize = 64 << 10;
 
-/// Limits the memory of long responses that have a worker, or wait for a worker.
-const LONG_RESPONSES_MAX: usize = 4;
+/// The length of all long responses that have a worker, or wait for a worker. Hundreds of readers of a service fit, and
+/// those with the same response share its translation. Readers that read again may each find a newer response.
+const WAITING_LEN_MAX: usize = 64 << 20;
 
 /// The state that all reads of a member share.
 #[derive(Debug)]
 pub(super) struct Reads {
     recent: Arc<RecentJson>,
-    /// The workers cannot serve as this limit, because some methods need a worker themselves.
     long_responses: Arc<FairQueue>,
 }
 
@@ -43,7 +47,9 @@ impl Reads {
             let json = self.recent.to_json(key, output, &response);
             return Ok((response, json.map_err(|error| internal(&error))?));
         }
-        let mut entering = Box::pin(self.long_responses.enter(rpc.call.caller(), 1));
+        // The longest responses still fit into the quarter that one caller leaves to other callers.
+        let len = response.len().min(WAITING_LEN_MAX / 8);
+        let mut entering = Box::pin(self.long_responses.enter(rpc.call.caller(), len));
         let _admission = if let Some(admission) = entering.as_mut().now_or_never() {
             admission
         } else {
@@ -56,7 +62,7 @@ impl Reads {
             admission
         };
         let (recent, encoded) = (Arc::clone(&self.recent), response.clone());
-        let worker = rpc.call.worker().await?;
+        let worker = rpc.call.encoder().await?;
         let json = worker.run(move || recent.to_json(key, output, &encoded)).await?;
         Ok((response, json.map_err(|error| internal(&error))?))
     }
@@ -66,7 +72,7 @@ impl Default for Reads {
     fn default() -> Self {
         Self {
             recent: Arc::default(),
-            long_responses: Arc::new(FairQueue::with_reserve(LONG_RESPONSES_MAX)),
+            long_responses: Arc::new(FairQueue::with_reserve(WAITING_LEN_MAX)),
         }
     }
 }

@@ -39,7 +39,7 @@ pub(super) async fn register_instance(mut request: SimpleRequest) -> Result<(), 
     let endpoint = address::endpoint(&host, port.as_deref())?;
     let is_healthy = request.fields.remove("healthy").as_ref().map(json::boolean);
     let is_healthy = is_healthy.transpose().field("healthy")?;
-    let mut message: RegisterRequest = json::typed("RegisterRequest", request.fields)?;
+    let mut message: RegisterRequest = request.http.parse("RegisterRequest", request.fields).await?;
     if message.id.is_empty() {
         message.id = address::id(&endpoint);
     }
@@ -111,7 +111,7 @@ fn not_found() -> Answer {
 async fn resolve(request: SimpleRequest, include: Include) -> Result<Vec<Instance>, Failure> {
     let query = ResolveRequest {
         include: include.into(),
-        ..json::typed("ResolveRequest", request.fields)?
+        ..request.http.parse("ResolveRequest", request.fields).await?
     };
     let found: ResolveResponse = request.http.rpc.ask("Registry/Resolve", &query).await?;
     Ok(found.instances)
