@@ -47,6 +47,29 @@ async fn workers_translate_long_responses() {
 
 #[tokio::test]
 #[ignore = "long: routes"]
+async fn readers_of_a_service_share_the_memory_of_its_translation() {
+    const INSTANCES: usize = 400;
+    const PATH: &str = "/v1/services/big/instances";
+    let fixture = Fixture::open("").await;
+    let (http, mut body) = (fixture.http(), instance());
+    body["metadata"] = json!({"text": "\"".repeat(8_000)});
+    for id in 0..INSTANCES {
+        http.send("PUT", &format!("{PATH}/{id}"), body.to_string()).await.ok();
+    }
+    // Each response exceeds the buffers of its socket, and their copies would exceed the limit of unread responses.
+    let mut unread = Vec::new();
+    for _ in 0..25 {
+        unread.push(http.open("GET", PATH, "").await);
+    }
+    assert!(unread.iter().all(|response| response.status() == 200));
+    assert_eq!(
+        http.get(PATH).await.ok()["instances"].as_array().unwrap().len(),
+        INSTANCES
+    );
+}
+
+#[tokio::test]
+#[ignore = "long: routes"]
 async fn workers_parse_long_requests() {
     let fixture = Fixture::open("client_threads = 1").await;
     let map: Value = (0..18_000).map(|number: u32| (number.to_string(), "")).collect();

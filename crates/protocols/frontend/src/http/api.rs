@@ -7,7 +7,7 @@ use http::{
     header::{CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_TYPE, ETAG},
 };
 use prost::Message as _;
-use quorate_gateway::{Call, Operation, Protocol};
+use quorate_gateway::{Call, Operation, PIECE_LEN_MIN, Protocol};
 use quorate_model::Revision;
 use quorate_proto::{
     cluster::{SaveSnapshotResponse, save_snapshot_response::Part},
@@ -17,7 +17,8 @@ use quorate_proto::{
 use super::{
     Endpoint, HttpRequest, conditions,
     error::{Failure, JSON, internal},
-    json, parameters, raw,
+    json::{self, JsonParts},
+    parameters, raw,
     routes::{Kind, Route, Verb, routes},
     rpc::Rpc,
     watch,
@@ -100,8 +101,8 @@ impl Translation {
                 (raw::response(request.call(), encoded.clone())?, encoded)
             } else {
                 let reads = &request.shared.reads;
-                let (encoded, text) = reads.read(&request.rpc, method, message, descriptor.output()).await?;
-                (json_response(request.call(), text)?, encoded)
+                let (encoded, parts) = reads.read(&request.rpc, method, message, descriptor.output()).await?;
+                (shared_json_response(request.call(), parts)?, encoded)
             };
             let entity_tag = conditions::has_entity_tag(&route).then(|| conditions::entity_tag(&route, &encoded));
             (response, entity_tag.flatten())
@@ -148,10 +149,26 @@ async fn download(rpc: &Rpc, method: &'static Method, message: Vec<u8>) -> Resul
 pub(super) fn json_response(call: &Call, mut text: Vec<u8>) -> Result<Response, Failure> {
     // Limits count the length.
     text.shrink_to_fit();
-    let len = text.len();
-    let mut response = Response::new(call.respond(text)?);
+    Ok(with_json_headers(text.len(), call.respond(text)?))
+}
+
+/// The same with cached JSON, which counts once towards the limit of unread responses for all its readers.
+fn shared_json_response(call: &Call, JsonParts { mut own, shared }: JsonParts) -> Result<Response, Failure> {
+    if shared.len() <= PIECE_LEN_MIN {
+        own.extend_from_slice(&shared);
+        return json_response(call, own);
+    }
+    let len = own.len() + shared.len();
+    let unread = call
+        .unread_responses()
+        .hold(call.recipient(), own.into(), shared, false)?;
+    Ok(with_json_headers(len, Body::new(unread)))
+}
+
+fn with_json_headers(len: usize, body: Body) -> Response {
+    let mut response = Response::new(body);
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, JSON);
     headers.insert(CONTENT_LENGTH, len.into());
-    Ok(response)
+    response
 }

@@ -17,7 +17,7 @@ use serde_json::{Map, Value};
 use crate::contract::{POOL, message};
 
 pub(super) use parse::{boolean, insert_text, message_from};
-pub(super) use recent::RecentJson;
+pub(super) use recent::{JsonParts, RecentJson};
 pub(super) use watch::{WatchMessage, watch_request};
 pub(super) use write::to_json;
 

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::{
     error::{Failure, internal},
-    json::RecentJson,
+    json::{JsonParts, RecentJson},
     rpc::Rpc,
 };
 use crate::grpc::Method;
@@ -40,7 +40,7 @@ impl Reads {
         method: &'static Method,
         request: Vec<u8>,
         output: MessageDescriptor,
-    ) -> Result<(Bytes, Vec<u8>), Failure> {
+    ) -> Result<(Bytes, JsonParts), Failure> {
         let key = RecentJson::key(method.path, &request);
         let mut response = rpc.unary(method, request.clone()).await?;
         if response.len() <= SHORT_LEN_MAX || key.as_ref().is_some_and(|key| self.recent.contains(key, &response)) {

@@ -27,6 +27,13 @@ const HEADER_TAG: u8 = 0x0a;
 #[derive(Debug)]
 pub(in crate::http) struct RecentJson(ResponseCache<Vec<u8>, Vec<u8>, Bytes>);
 
+/// The JSON of a response: its own beginning, and a rest that equal responses share.
+#[derive(Debug)]
+pub(in crate::http) struct JsonParts {
+    pub(in crate::http) own: Vec<u8>,
+    pub(in crate::http) shared: Bytes,
+}
+
 // === impl RecentJson ===
 
 impl RecentJson {
@@ -46,14 +53,16 @@ impl RecentJson {
         key: Option<Vec<u8>>,
         descriptor: MessageDescriptor,
         response: &Bytes,
-    ) -> Result<Vec<u8>, DecodeError> {
+    ) -> Result<JsonParts, DecodeError> {
         let Some((key, (header, message))) = key.zip(split_header(response)) else {
-            return to_json(descriptor, response);
+            let (own, shared) = (to_json(descriptor, response)?, Bytes::new());
+            return Ok(JsonParts { own, shared });
         };
         let json = if let Some(json) = self.0.get(&key, |known| known == message) {
             json
         } else {
-            let json = Bytes::from(to_json(descriptor, message)?);
+            // Limits count the length, so no capacity may remain.
+            let json = Bytes::from(to_json(descriptor, message)?.into_boxed_slice());
             self.0
                 .insert(key, message.to_vec(), json.clone(), message.len() + json.len());
             json
@@ -61,7 +70,10 @@ impl RecentJson {
         let header = to_json(header_descriptor(), header)?;
         let rest = json.strip_prefix(NO_HEADER);
         let rest = rest.expect("a test checks that each response begins with its header");
-        Ok([b"{\"header\":", &*header, rest].concat())
+        Ok(JsonParts {
+            own: [b"{\"header\":", &*header].concat(),
+            shared: json.slice_ref(rest),
+        })
     }
 }
 
@@ -114,7 +126,10 @@ mod tests {
                 let json = recent
                     .to_json(RecentJson::key("", request.as_bytes()), descriptor.clone(), &response)
                     .unwrap();
-                assert_eq!(json, to_json(descriptor.clone(), &response).unwrap());
+                assert_eq!(
+                    [&*json.own, &*json.shared].concat(),
+                    to_json(descriptor.clone(), &response).unwrap()
+                );
             }
         }
     }
