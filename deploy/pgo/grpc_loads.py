@@ -75,6 +75,7 @@ def watch_lock(connection: Connection, number: int) -> None:
     watches = [connection.open(API + "Keys/WatchKeys") for _ in range(10)]
     for watch in watches:
         watch.send({1: {2: key}})
+    for watch in watches:
         acknowledge_keys(watch)
     for _ in range(20):
         token = connection.call(API + "Locks/AcquireLock", {2: key, 3: lease})[5]
@@ -95,8 +96,11 @@ def follow_xds(connection: Connection, number: int) -> None:
         stream.send({1: response[1], 3: service, 4: response[4], 5: response[5]})
 
     connection.call(API + "Registry/Register", registration(service, 0))
-    streams = [connection.open(ADS) for _ in range(10)]
-    for proxy, stream in enumerate(streams):
+    streams: list[Stream] = []
+    for proxy in range(10):
+        # A member closes a stream whose first request is late, so the stream must not wait for the earlier streams.
+        stream = connection.open(ADS)
+        streams.append(stream)
         for kind in XDS_TYPES:
             stream.send({2: {1: f"{service}-{proxy}"}, 3: service, 4: f"type.googleapis.com/envoy.config.{kind}"})
             acknowledge(stream)
