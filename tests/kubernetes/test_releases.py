@@ -126,12 +126,12 @@ class Releases(release.Namespace):
         self.shell("helm rollback quorate --wait")
         self.assertEqual(cluster.wait_for_voters(3), cluster_id)
 
-        self.shell("helm uninstall quorate --cascade foreground --wait")
+        self.shell("helm uninstall quorate --cascade foreground --wait=legacy")
         self.follow([installation])
         self.assertEqual(cluster.wait_for_voters(3), cluster_id)
         self.assertEqual(cluster.instances(0, "web"), {"web-1", "web-2"})
 
-        self.shell("helm uninstall quorate --cascade foreground --wait")
+        self.shell("helm uninstall quorate --cascade foreground --wait=legacy")
         self.shell("kubectl delete pvc --all")
         self.follow([installation])
         self.assertNotEqual(cluster.wait_for_voters(3), cluster_id)

@@ -81,7 +81,7 @@ class Restore(release.Namespace):
         self.cluster.delete_pods(0, 1, 2, with_volumes=True)
         self.assert_no_cluster_forms(0, 1, 2)
 
-        self.shell("helm uninstall quorate --cascade foreground --wait")
+        self.shell("helm uninstall quorate --cascade foreground --wait=legacy")
         _, delete, restore, start, _ = manual("Restore a backup")
         self.follow([delete])
         error = self.refused(restore.replace("newest", "missing.snapshot"))

@@ -204,7 +204,7 @@ class WithoutMembers(SyncTest):
         self.wait_for(lambda: catalog.instances("api"), {})
 
         self.wait_for(lambda: catalog.resolve("web"), ["east.web-1"])
-        sync.shell("helm uninstall quorate --wait")
+        sync.shell("helm uninstall quorate --wait=legacy")
         self.wait_for(lambda: catalog.resolve("web"), [])
         self.assertEqual(workloads.addresses("db"), addresses)
 
