@@ -162,9 +162,8 @@ async fn calls_prefer_the_zone_then_the_region_then_the_rest() {
             "{failed} calls of {} failed at a zone that refuses",
             caller.name()
         ));
-        // Envoy tries the zone again after 30 s, which may be during any batch of calls.
-        caller.wait_for_backends("web", [9_002]).await;
     }
+    assert_shares(&callers, "a zone that refuses connections", &region).await;
 }
 
 #[tokio::test]
