@@ -162,8 +162,9 @@ async fn calls_prefer_the_zone_then_the_region_then_the_rest() {
             "{failed} calls of {} failed at a zone that refuses",
             caller.name()
         ));
+        // Envoy tries the zone again after 30 s, so its calls must not wait for those of another caller.
+        assert_shares(std::slice::from_ref(caller), "a zone that refuses connections", &region).await;
     }
-    assert_shares(&callers, "a zone that refuses connections", &region).await;
 }
 
 #[tokio::test]
