@@ -100,10 +100,7 @@ async fn long_reads_and_writes_do_not_wait_behind_lists() {
     const LISTS: usize = 200;
     let fixture = Fixture::open("client_threads = 1").await;
     let http = fixture.http();
-    let item =
-        |id: usize| json!({"register": {"service": format!("s{id}"), "id": "a", "endpoints": instance()["endpoints"]}});
-    let batch = json!({"items": (0..100).map(item).collect::<Vec<_>>()});
-    http.send("POST", "/v1/batch", batch.to_string()).await.ok();
+    register_services(&http).await;
     let value = "AAAA".repeat(40_000);
     for (method, body) in [("PUT", json!({"value": value}).to_string()), ("GET", String::new())] {
         let mut lists = JoinSet::new();
@@ -141,6 +138,34 @@ async fn list_that_waits_for_a_quorum_occupies_no_worker() {
     }
     let ended = waiting.try_join_next();
     assert!(ended.is_none(), "{ended:?}");
+}
+
+#[tokio::test]
+#[ignore = "long: routes"]
+async fn confirmed_list_needs_no_quorum_for_its_pages() {
+    let cluster = Cluster::start_with(3, "client_threads = 1\n").await;
+    let (http, mut lists) = (HttpApi::of(cluster.member(3)), JoinSet::new());
+    register_services(&http).await;
+    for http in vec![http; 200] {
+        lists.spawn(async move { http.get("/v1/sd/prometheus?consistency=linearizable").await });
+    }
+    // Meanwhile, the remaining lists arrive, and the quorum confirms them.
+    for _ in 0..5 {
+        lists.join_next().await;
+    }
+    for number in [1, 2] {
+        cluster.member(number).pause_and_wait().await;
+    }
+    let served = lists.join_all().await.iter().filter(|it| it.status == 200).count();
+    assert!(served >= 20, "{served}");
+}
+
+/// Makes a list of all services take 100 reads.
+async fn register_services(http: &HttpApi) {
+    let item =
+        |id: usize| json!({"register": {"service": format!("s{id}"), "id": "a", "endpoints": instance()["endpoints"]}});
+    let batch = json!({"items": (0..100).map(item).collect::<Vec<_>>()});
+    http.send("POST", "/v1/batch", batch.to_string()).await.ok();
 }
 
 /// Repeats `requests`, and checks that the thread for clients does less than half of the work of the member. Unlike a

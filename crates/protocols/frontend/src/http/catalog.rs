@@ -27,8 +27,9 @@ pub(super) struct InstanceList<'a> {
     _worker: Worker,
 }
 
-/// Waits until this member can respond with the consistency of `query`, so that the list does not wait with a worker.
-pub(super) async fn wait_for_consistency(rpc: &Rpc, query: &ResolveRequest) -> Result<(), Status> {
+/// Waits until this member has the consistency of `query`, and removes that requirement: later states of the member
+/// are no older. So the list never waits for a quorum with a worker.
+pub(super) async fn wait_for_consistency(rpc: &Rpc, query: &mut ResolveRequest) -> Result<(), Status> {
     if query.consistency.is_none() {
         return Ok(());
     }
@@ -45,6 +46,7 @@ pub(super) async fn wait_for_consistency(rpc: &Rpc, query: &ResolveRequest) -> R
         };
         let _: ResolveResponse = rpc.ask("Registry/Resolve", &request).await?;
     }
+    query.consistency = None;
     Ok(())
 }
 

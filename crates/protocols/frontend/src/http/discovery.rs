@@ -49,7 +49,7 @@ async fn targets(mut request: HttpRequest) -> Result<Response, Failure> {
     if query.include == i32::from(Include::Unspecified) {
         query.include = Include::All.into();
     }
-    wait_for_consistency(&request.rpc, &query).await?;
+    wait_for_consistency(&request.rpc, &mut query).await?;
     let (port, protocol) = (query.port, query.protocol.clone());
     let mut groups = InstanceList::new(&request.rpc).await?;
     groups.add(query, |instance| group(instance, port, &protocol)).await?;
