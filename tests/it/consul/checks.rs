@@ -221,6 +221,28 @@ async fn initial_status_does_not_revive_a_critical_check() {
 }
 
 #[tokio::test]
+async fn initial_status_does_not_revive_a_service_that_was_removed_while_critical() {
+    let cluster = start(1, "").await;
+    let api = api(&cluster, 1);
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind((address(&cluster, 1).ip(), 0).into()).unwrap();
+    let target = socket.local_addr().unwrap().to_string();
+    let service = |interval: &str| {
+        let check = json!({ "TCP": target, "Interval": interval, "Status": "passing" });
+        json!({ "Name": "web", "Port": 80, "Check": check })
+    };
+    register(&api, service("1s")).await;
+    wait_passing(&api, "web", &[]).await;
+    for removed in ["service/deregister/web", "check/deregister/service:web"] {
+        put_ok(&api, &format!("/v1/agent/{removed}"), "").await;
+        register(&api, service("1h")).await;
+        assert_eq!(passing(&api, "web").await, [""; 0], "{removed}");
+    }
+    let _listener = socket.listen(16).unwrap();
+    wait_passing(&api, "web", &["web"]).await;
+}
+
+#[tokio::test]
 async fn repaired_service_with_an_initial_status_has_time_to_start() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);

@@ -14,6 +14,7 @@ use crate::{
     CheckTransition, Peers, ProbeConfig, ProberHost, TargetList,
     confirm::{self, ReachedBy},
     probe::{Contact, ProbeClient, ProbeResult},
+    removed::RemovedTargets,
     schedule::{Due, Schedule, Slot, TargetId},
     slots::{LastProbe, ProbeSlots, SlotClass},
     targets::{RunningProbe, Stage, TargetState, Targets},
@@ -55,6 +56,7 @@ struct Engine<H> {
     random_delay: RandomDelay,
     assignment: Revision,
     targets: Targets,
+    removed: RemovedTargets,
     schedule: Schedule,
     running: FuturesUnordered<BoxFuture<'static, FinishedProbe>>,
     /// Moved checks that wait for a retry, each at most once.
@@ -81,6 +83,7 @@ pub async fn run<H: ProberHost>(
         random_delay,
         assignment: Revision::ZERO,
         targets: Targets::default(),
+        removed: RemovedTargets::default(),
         schedule: Schedule::new(ProbeSlots::new(PROBES_MAX)),
         running: FuturesUnordered::new(),
         waiting_retries: VecDeque::new(),
@@ -121,7 +124,9 @@ impl<H: ProberHost> Engine<H> {
         if !changes.removed.is_empty() {
             self.waiting_retries.retain(|id| self.targets.get_mut(*id).is_some());
         }
+        let now = self.clock.now();
         for (id, mut target) in changes.removed {
+            self.removed.record(&target, now);
             set_reached_by(&*self.peers, &mut target, ReachedBy::Own);
             let service = target.target().instance.key().service_key();
             match target.stage {
@@ -131,7 +136,6 @@ impl<H: ProberHost> Engine<H> {
                 Stage::Running(probe) => probe.abort.abort(),
             }
         }
-        let now = self.clock.now();
         for id in changes.redefined {
             self.apply_definition(id, now);
         }
@@ -143,8 +147,13 @@ impl<H: ProberHost> Engine<H> {
                 if may_be_removed || check.is_initial_result_withheld() {
                     target.allow_start(now);
                 }
+                let wait = self.removed.resume(target, now);
+                let interval = probe_interval(target, now);
                 // Targets that were added together are spread over the interval.
-                let at = now + (self.random_delay)(probe_interval(target, now));
+                let at = now
+                    + wait
+                        .filter(|wait| *wait <= interval)
+                        .unwrap_or_else(|| (self.random_delay)(interval));
                 target.is_spread = target.target().current_health() != Health::Unknown;
                 schedule_probe(&mut self.schedule, id, target, at);
             }

@@ -20,6 +20,7 @@ mod engine;
 mod instance_client;
 mod policy;
 mod probe;
+mod removed;
 mod schedule;
 mod slots;
 mod streak;

@@ -37,6 +37,10 @@ impl Streak {
         self.verdict == Some(Verdict::Critical) && self.results >= pace.fall()
     }
 
+    pub(crate) fn ends_with_success(self) -> bool {
+        self.verdict.is_some_and(|last| last != Verdict::Critical)
+    }
+
     /// Discards the results so far.
     pub(crate) fn reset(&mut self) {
         *self = Self::default();

@@ -141,6 +141,35 @@ async fn repeated_registrations_do_not_keep_a_dead_instance_healthy() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn removals_do_not_keep_a_dead_instance_healthy() {
+    let failing = Target::new(1, Refuse).initial(Verdict::Passing).health(Health::Passing);
+    let (mut rig, targets) = (Rig::start(&[]), [failing]);
+    // Three failures take 20 to 30 s of registered time.
+    for _ in 0..16 {
+        rig.set_targets(&targets);
+        sleep(seconds(2)).await;
+        rig.set_targets(&[]);
+        sleep(seconds(8)).await;
+    }
+    rig.set_targets(&targets);
+    let (report, at) = rig.next_report().await;
+    assert_eq!(report.verdict, Verdict::Critical);
+    assert!((seconds(90)..=seconds(160)).contains(&at), "{at:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn failures_of_an_instance_that_was_removed_long_ago_do_not_count() {
+    let targets = [Target::new(1, Refuse).initial(Verdict::Passing).health(Health::Passing)];
+    let mut rig = Rig::start(&targets);
+    rig.wait_for_probes(1, 2).await;
+    sleep(seconds(1)).await;
+    rig.set_targets(&[]);
+    sleep(seconds(601)).await;
+    rig.set_targets(&targets);
+    rig.expect_no_report_for(seconds(19)).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn new_ports_do_not_keep_a_dead_instance_healthy() {
     let failing = || Target::new(1, Refuse).health(Health::Passing);
     let mut rig = Rig::start(&[failing()]);

@@ -12,6 +12,7 @@ mod check;
 mod command;
 mod consul;
 mod copies;
+mod failed_probes;
 mod governance;
 mod guard;
 mod keys;

@@ -33,6 +33,7 @@ mod command;
 mod consul;
 mod effective_states;
 mod event;
+mod failed_probes;
 mod format;
 mod governance;
 mod guards;

@@ -2,6 +2,7 @@
 
 mod claims;
 mod creators;
+mod failed_probes;
 mod governance;
 mod keys;
 mod objects;
@@ -28,6 +29,7 @@ use crate::{
     apply,
     catalog::Catalog,
     check_deadlines::CheckDeadlines,
+    failed_probes::FailedIds,
     guards::{AgingCursor, Guards},
     leases::{LeaseLimits, Leases},
     member_ids::MemberIds,
@@ -94,6 +96,7 @@ pub struct State {
     drains_by_token: Schedule<Option<TokenId>, InstanceKey>,
     drains_by_service: Schedule<ServiceKey, InstanceKey>,
     retained_drains: RetainedDrains,
+    failed_ids: FailedIds,
     check_deadlines: CheckDeadlines,
     /// The instances with ids of the form `NODE:ID`, by the revision of their creation, for conditions on sets.
     created: OrdSet<(Revision, InstanceKey)>,

@@ -2,8 +2,8 @@
 //! critical removes its instance. Neither happens under a guard.
 
 use quorate_model::{
-    CheckName, CheckOptions, CheckOutput, CheckState, Checks, FeatureLevel, Health, Incarnation, Instance, Lease,
-    LeaseId, LeaseKind, LeaseTtl, LogTime, RemoveAfter, Sequence, Verdict, limits,
+    CheckName, CheckOptions, CheckOutput, CheckState, Checks, FeatureLevel, Health, Incarnation, Instance, InstanceKey,
+    Lease, LeaseId, LeaseKind, LeaseTtl, LogTime, RemoveAfter, Sequence, Verdict, limits,
 };
 
 use super::update_instance;
@@ -28,41 +28,28 @@ pub(super) fn check_capacity(state: &State, checks: &Checks, current: Option<&In
     }
 }
 
-/// Sets the initial health of the checks without a result. `states` may lack those at the end. `replaced` is the
-/// registration that had the id so far.
+/// Sets the initial health of the checks without a result. `states` may lack those at the end.
+/// A probe that has failed for this id needs a result of its own to be healthy.
 pub(super) fn with_initial_health(
+    state: &State,
+    key: &InstanceKey,
     checks: &Checks,
     states: Box<[CheckState]>,
-    replaced: Option<&Instance>,
 ) -> Box<[CheckState]> {
     if !checks.has_options() {
         return states;
     }
     let mut states = states.into_vec();
     states.resize_with(checks.len(), CheckState::unknown);
-    for (index, (check, state)) in checks.iter().zip(&mut states).enumerate() {
-        let needs_result = check.probe.is_active() && replaced.is_some_and(|it| has_failed_probe(it, &check.name));
+    for (index, (check, CheckState { health, .. })) in checks.iter().zip(&mut states).enumerate() {
+        let needs_result = check.probe.is_active() && state.has_failed_probe(key, &check.name);
         let initial = checks.options(index).initial;
         let initial = initial.filter(|initial| *initial == Verdict::Critical || !needs_result);
-        if let (Health::Unknown, Some(initial)) = (state.health, initial) {
-            state.health = initial.into();
+        if let (Health::Unknown, Some(initial)) = (*health, initial) {
+            *health = initial.into();
         }
     }
     states.into()
-}
-
-/// Whether a probe has been critical, and has not passed since. A healthy initial result must not replace that, or an
-/// instance in a crash loop would get traffic at each start.
-fn has_failed_probe(instance: &Instance, name: &CheckName) -> bool {
-    instance.checks().enumerate().any(|(index, (check, state))| {
-        let has_failed = match state.health {
-            Health::Critical => true,
-            // Only this rule leaves a check with an initial result unknown.
-            Health::Unknown => instance.spec().checks().options(index).initial.is_some(),
-            Health::Passing | Health::Warning => false,
-        };
-        has_failed && check.probe.is_active() && check.name == *name
-    })
 }
 
 /// Starts and ends the deadlines of the checks of an instance that has changed. Those of a check continue while its

@@ -54,7 +54,7 @@ fn create(state: &mut State, key: &InstanceKey, request: &RegisterRequest<'_>, s
     let source = request.lease_source(state, None)?;
     let lease = resolve_lease(state, &source, request)?;
     let now = state.revision();
-    let checks = check_rules::with_initial_health(spec.checks(), Box::default(), None);
+    let checks = check_rules::with_initial_health(state, key, spec.checks(), Box::default());
     let drain = state.take_retained_drain(key, spec.holder(), lease);
     let event = state.put(Instance::new(InstanceParts {
         key: key.clone(),
@@ -109,14 +109,14 @@ fn replace(
         } else {
             now.into()
         };
-        let replaced = (state.feature_level() >= FeatureLevel::FAILED_PROBES).then_some(current);
+        // Check results are valid for one generation only.
+        let states = match continued {
+            Some(_) => CheckState::carried_over(current.spec().checks(), current.check_states(), spec.checks()),
+            None => Box::default(),
+        };
+        let checks = check_rules::with_initial_health(state, current.key(), spec.checks(), states);
         let event = update_instance(state, current, |parts| {
-            // Check results are valid for one generation only.
-            let states = match continued {
-                Some(_) => CheckState::carried_over(parts.spec.checks(), &parts.checks, spec.checks()),
-                None => Box::default(),
-            };
-            parts.checks = check_rules::with_initial_health(spec.checks(), states, replaced);
+            parts.checks = checks;
             if continued.is_none() {
                 parts.registered_at_ms = request.registered_at_ms;
             }

@@ -125,6 +125,7 @@ pub(crate) enum ObjectV1 {
     /// Milliseconds since the Unix epoch. The only object that is not hashed.
     WallTime(u64),
     MirrorUse(super::recorded_use::MirrorUseV1),
+    FailedProbes(super::failed_probes::FailedProbesV1),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -204,6 +205,7 @@ pub(crate) enum Object {
     Origin(crate::origins::OriginObject),
     Minimum(ServiceKey, MinAvailable),
     RetainedDrain(RetainedDrain),
+    FailedProbes(crate::failed_probes::FailedProbes),
     XdsUse,
     MirrorUse(quorate_model::RecordedMirror),
     Quota(KeyPattern, QuotaLimits),
@@ -406,6 +408,7 @@ impl TryFrom<ObjectV1> for Object {
             ObjectV1::Copy(extended, origin) => Self::Instance(extended.parse_copy(origin)?),
             ObjectV1::RoleWithMirrors(role) => Self::Role(role.try_into()?),
             ObjectV1::RetainedDrain(drain) => Self::RetainedDrain(drain.try_into()?),
+            ObjectV1::FailedProbes(failed) => Self::FailedProbes(failed.try_into()?),
             ObjectV1::Quota(quota) => quota.parse(Self::Quota)?,
             ObjectV1::XdsUse => Self::XdsUse,
             ObjectV1::MirrorUse(mirror) => Self::MirrorUse(mirror.parse()?),

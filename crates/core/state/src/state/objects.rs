@@ -183,6 +183,7 @@ impl State {
         self.add_to_hash(&ObjectV1::from(&*instance));
         if let Some(previous) = &previous {
             self.remove_from_hash(&ObjectV1::from(&**previous));
+            self.follow_failed_probes(previous, Some(&instance));
         }
         self.update_indexes(previous.as_deref(), Some(&instance));
         Event::Put { instance, previous }
@@ -199,6 +200,7 @@ impl State {
     pub(crate) fn remove(&mut self, key: &InstanceKey) -> Option<Event> {
         let previous = self.catalog.remove(key)?;
         self.remove_from_hash(&ObjectV1::from(&*previous));
+        self.follow_failed_probes(&previous, None);
         self.update_indexes(Some(&previous), None);
         let checks = previous.spec().checks();
         for check in checks.iter().filter(|_| checks.has_options()) {

@@ -72,6 +72,13 @@ pub(crate) fn hash(naive: &Naive) -> StateHash {
                 .iter()
                 .map(|(it, (at, token))| retained_drain(it, at.get(), *token)),
         )
+        .chain(naive.failed_probes.iter().map(|(key, names, at, token)| {
+            let bytes = Canonical::of(36).key(key).number(names.len() as u64);
+            let bytes = names.iter().fold(bytes, |bytes, name| bytes.text(name.as_str()));
+            bytes
+                .number(at.get())
+                .optional(*token, |bytes, token| bytes.number(token.get()))
+        }))
         .fold(StateHash::EMPTY, |sum, object| sum.plus(xxh3_128(&object.0)))
 }
 

@@ -7,7 +7,7 @@ use quorate_model::{
 };
 use quorate_state::{CheckReport, Command, Effect, Event, Mutation, MutationOutcome, Outcome, Rejection};
 
-use crate::samples::{Node, batch, key, parts, register, request_key, snapshot_round_trip, spec, spec_of};
+use crate::samples::{Node, batch, deregister, key, parts, register, request_key, snapshot_round_trip, spec, spec_of};
 
 /// The parts of an instance with these checks.
 fn checked(checks: Vec<Check>) -> SpecParts {
@@ -357,6 +357,46 @@ fn initial_result_does_not_revive_a_failed_probe_from_level_4_on() {
         }
         probe(&mut node, Verdict::Passing);
         assert_eq!(start(&mut node, alive(), Some(initial), 82, 5), Health::from(initial));
+    }
+}
+
+#[test]
+fn failure_outlasts_a_removal_and_other_registrations_until_the_probe_passes() {
+    let remove = |node: &mut Node| assert_eq!(node.apply(&deregister("a", None)).1.len(), 1);
+    let interruptions: [fn(&mut Node); 4] = [
+        remove,
+        |node| assert_eq!(start(node, alive(), None, 80, 2), Health::Unknown),
+        |node| assert_eq!(node.apply(&register("a", spec_of(80, "pod", 2))).1.len(), 1),
+        |node| {
+            let reported = check("alive", Probe::Reported);
+            assert_eq!(start(node, reported, Some(Verdict::Passing), 80, 2), Health::Passing);
+        },
+    ];
+    for (level, expected) in [
+        (FeatureLevel::FAILED_PROBES, Health::Unknown),
+        (FeatureLevel::ATOMIC, Health::Passing),
+    ] {
+        let mut node = Node::at_level(level);
+        node.apply(&set_probers(&[1]));
+        let probers = node.state.revision();
+        let probe = |node: &mut Node, verdict| {
+            let result = report(node, "a", "alive", verdict);
+            node.apply(&report_checks(probers, 1, vec![result]));
+        };
+        for interrupt in interruptions {
+            assert_eq!(
+                start(&mut node, alive(), Some(Verdict::Passing), 80, 1),
+                Health::Passing
+            );
+            probe(&mut node, Verdict::Critical);
+            for _ in 0..2 {
+                interrupt(&mut node);
+                assert_eq!(snapshot_round_trip(&node.state), node.state);
+                assert_eq!(start(&mut node, alive(), Some(Verdict::Passing), 80, 3), expected);
+            }
+            probe(&mut node, Verdict::Passing);
+            remove(&mut node);
+        }
     }
 }
 

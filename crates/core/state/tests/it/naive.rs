@@ -10,8 +10,8 @@ mod senders;
 mod time;
 
 use quorate_model::{
-    ClusterId, Epoch, FeatureLevel, GuardScope, InstanceKey, InstanceParts, Leadership, Lease, MemberId, Override,
-    Revision, Role, ServiceKey, ServicePattern, ServiceSettings, Token, TokenId,
+    CheckName, ClusterId, Epoch, FeatureLevel, GuardScope, InstanceKey, InstanceParts, Leadership, Lease, MemberId,
+    Override, Revision, Role, ServiceKey, ServicePattern, ServiceSettings, Token, TokenId,
 };
 use quorate_state::{Command, Effect, Event, Guard, ItemOutcome, LapseState, LeaseGrant, Mutation, Outcome, Rejection};
 
@@ -33,6 +33,8 @@ pub(crate) struct Naive {
     /// Member ids and their nonces, the oldest first.
     pub(crate) nonces: Vec<(u64, u128)>,
     pub(crate) instances: Vec<InstanceParts>,
+    /// The failed probes that their instances no longer show, with the revision and the token of the last change.
+    pub(crate) failed_probes: Vec<(InstanceKey, Vec<CheckName>, Revision, Option<TokenId>)>,
     /// The instances that have expired while they were not enabled, each with that revision and its token.
     pub(crate) retained_drains: Vec<(InstanceParts, (Revision, Option<TokenId>))>,
     pub(crate) leases: Vec<NaiveLease>,
@@ -129,6 +131,7 @@ impl Naive {
             nonces: vec![],
             instances: vec![],
             retained_drains: vec![],
+            failed_probes: vec![],
             leases: vec![],
             outcomes: vec![],
             granted: vec![],
@@ -169,7 +172,21 @@ impl Naive {
             let reason = format!("it needs feature level {required}: run `quorate upgrade finish`");
             return rejected(Rejection::Invalid { reason });
         }
-        self.execute(now, command)
+        let tokens: Vec<_> = self.leases.iter().map(|it| (it.lease.id, it.token)).collect();
+        let (outcome, events) = self.execute(now, command);
+        for event in &events {
+            let (before, after) = match event {
+                Event::Put {
+                    instance,
+                    previous: Some(previous),
+                } => (previous, Some(&**instance)),
+                Event::Delete { previous } => (previous, None),
+                _ => continue,
+            };
+            let lease = tokens.iter().find(|(id, _)| before.lease() == Some(*id));
+            self.follow_failed_probes(now, before, after, lease.and_then(|(_, token)| *token));
+        }
+        (outcome, events)
     }
 
     fn execute(&mut self, now: Revision, command: &Command) -> Applied {

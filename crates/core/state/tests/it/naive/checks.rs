@@ -1,8 +1,8 @@
 //! Checks in the naive model.
 
 use quorate_model::{
-    CheckName, CheckOutput, CheckState, Generation, Health, InstanceKey, InstanceParts, InstanceSpec, MemberId,
-    Revision, Verdict, assigned_probers,
+    CheckName, CheckOutput, CheckState, Generation, Health, Instance, InstanceKey, InstanceParts, InstanceSpec,
+    MemberId, Revision, TokenId, Verdict, assigned_probers,
 };
 use quorate_state::{CheckReport, Effect, Event, MutationOutcome, Outcome, Rejection};
 
@@ -42,6 +42,37 @@ fn health_from_votes(before: Health, votes: &[(MemberId, Verdict)], assigned: us
 }
 
 impl Naive {
+    pub(super) fn follow_failed_probes(
+        &mut self,
+        now: Revision,
+        before: &Instance,
+        after: Option<&Instance>,
+        token: Option<TokenId>,
+    ) {
+        let record = self.failed_probes.iter().find(|(key, ..)| key == before.key());
+        let recorded = record.map(|(_, names, ..)| names.clone()).unwrap_or_default();
+        let mut names = vec![];
+        for (check, state) in before.checks() {
+            if check.probe.is_active() && state.health == Health::Critical {
+                names.push(check.name.clone());
+            }
+        }
+        names.extend(recorded.clone());
+        for (check, state) in after.into_iter().flat_map(Instance::checks) {
+            if check.probe.is_active() && state.health != Health::Unknown {
+                names.retain(|name| *name != check.name);
+            }
+        }
+        names.truncate(8);
+        if self.level >= 4 && names != recorded {
+            self.failed_probes.retain(|(key, ..)| key != before.key());
+            if !names.is_empty() {
+                self.failed_probes
+                    .push((before.key().clone(), names, now, token.or(self.sender_token)));
+            }
+        }
+    }
+
     pub(super) fn set_probers(&mut self, now: Revision, members: &[MemberId]) -> Applied {
         let mut sorted = members.to_vec();
         sorted.sort();

@@ -1,0 +1,73 @@
+//! The progress of probes whose instance was removed or lapsed while it was healthy without a successful probe.
+//!
+//! A registration with a healthy initial result continues from there. Otherwise a dead instance would keep its traffic
+//! if each of its registrations ended before a full count of failures.
+
+use std::{collections::BTreeMap, mem, time::Duration};
+
+use quorate_model::{CheckName, InstanceKey};
+
+use crate::{
+    CheckTarget,
+    streak::Streak,
+    targets::{Stage, TargetState},
+};
+
+/// A record outlasts this many later records. Twice as many take some MiB.
+const RECENT_MAX: usize = 10_000;
+
+/// Twice the longest pause that Kubernetes makes in a crash loop.
+const AGE_MAX: Duration = Duration::from_secs(600);
+
+/// The records of removed targets. When `recent` is full, it replaces `older`.
+#[derive(Debug, Default)]
+pub(crate) struct RemovedTargets {
+    recent: BTreeMap<(InstanceKey, CheckName), Progress>,
+    older: BTreeMap<(InstanceKey, CheckName), Progress>,
+}
+
+#[derive(Debug)]
+struct Progress {
+    streak: Streak,
+    /// The time that was left until the next probe.
+    wait: Duration,
+    removed_at: Duration,
+}
+
+impl RemovedTargets {
+    pub(crate) fn record(&mut self, state: &TargetState, now: Duration) {
+        let target = state.target();
+        if target.options().initial.is_none() || !target.is_healthy() || state.streak.ends_with_success() {
+            return;
+        }
+        if self.recent.len() >= RECENT_MAX {
+            self.older = mem::take(&mut self.recent);
+        }
+        let wait = match &state.stage {
+            Stage::Waiting(due) => due.at.saturating_sub(now),
+            Stage::Idle | Stage::Running(_) => Duration::ZERO,
+        };
+        let progress = Progress {
+            streak: state.streak,
+            wait,
+            removed_at: now,
+        };
+        self.recent.insert(key(target), progress);
+    }
+
+    /// Gives a new target that starts healthy the failures of its predecessor. Returns the time until its first probe.
+    pub(crate) fn resume(&mut self, state: &mut TargetState, now: Duration) -> Option<Duration> {
+        let key = key(state.target());
+        let progress = self.recent.remove(&key).or_else(|| self.older.remove(&key))?;
+        if !state.target().is_healthy() || now > progress.removed_at + AGE_MAX {
+            return None;
+        }
+        state.streak = progress.streak;
+        state.allow_start(now);
+        Some(progress.wait)
+    }
+}
+
+fn key(target: &CheckTarget) -> (InstanceKey, CheckName) {
+    (target.instance.key().clone(), target.check().name.clone())
+}
