@@ -10,6 +10,7 @@ mod grpc_limits;
 mod imported_tokens;
 mod occupation;
 mod records;
+mod unread;
 mod workers;
 mod xds_rights;
 

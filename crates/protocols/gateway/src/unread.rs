@@ -39,6 +39,9 @@ pub const PIECE_LEN_MIN: usize = (16 << 10) - 1;
 /// The maximum length of later pieces. Large pieces save wake-ups.
 const PIECE_LEN_MAX: usize = 128 << 10;
 
+/// With more open responses, all pieces are short: each piece is a copy, also of shared bytes. So long pieces take 32 MiB.
+const LONG_PIECES_MAX: usize = 256;
+
 /// The interval between checks for unread responses.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -339,6 +342,7 @@ impl Unread {
     /// The next piece, after the connection has sent the previous one. None at the end. An error resets the stream, if
     /// the client has read nothing for too long.
     pub fn poll_piece(&self, context: &Context<'_>) -> Poll<Option<Result<Bytes, Error>>> {
+        let is_crowded = self.all.responses().by_number.len() > LONG_PIECES_MAX;
         let mut state = self.response.state();
         let State {
             rest: Some(rest),
@@ -357,7 +361,7 @@ impl Unread {
         if !rest.bytes.has_remaining() {
             return Poll::Ready(None);
         }
-        if self.response.is_stream && self.all.is_memory_short() {
+        if is_crowded || self.response.is_stream && self.all.is_memory_short() {
             // A slow client finishes a short piece before it counts as stalled.
             *piece_len = PIECE_LEN_MIN;
         }

@@ -3,8 +3,8 @@
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use axum::Router;
-use futures::{FutureExt as _, StreamExt as _};
-use hyper::{Request, body, service::service_fn};
+use futures::{FutureExt as _, StreamExt as _, TryFutureExt as _};
+use hyper::{Request, Version, body, service::service_fn};
 use hyper_util::{
     rt::{TokioExecutor, TokioIo, TokioTimer},
     server::conn::auto::Builder,
@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::{service::Routes, transport::server::Connected as _};
 
-use crate::listener::{Connection, Connections, HalfClose, Incoming, LastRequest, Pauses};
+use crate::listener::{Connection, Connections, HalfClose, Incoming, LastRequest, Pauses, QueuedBody, SendQueues};
 
 /// The limit of connections from peers: a few per member, and some for nodes that want to join.
 pub(super) const PEER_CONNECTIONS_MAX: usize = 1_024;
@@ -102,6 +102,7 @@ struct Server {
     routers: Routers,
     connection_age_max: Duration,
     pauses: Pauses,
+    queues: Arc<SendQueues>,
 }
 
 // === impl Server ===
@@ -128,6 +129,7 @@ impl Server {
             routers,
             connection_age_max,
             pauses: Pauses::default(),
+            queues: Arc::default(),
         }
     }
 
@@ -139,6 +141,7 @@ impl Server {
             tokio::select! {
                 biased;
                 () = self.pauses.watch() => {}
+                () = self.queues.enforce_limit() => {}
                 () = connections.take_until(stopping.cancelled()).for_each(|Ok(connection)| {
                     open.spawn(self.clone().serve(connection, stopping.clone()));
                     async {}
@@ -153,12 +156,17 @@ impl Server {
     async fn serve(self, connection: Connection, stopping: CancellationToken) {
         let (client, router) = (connection.connect_info(), (self.routers)());
         let (last_request, pauses) = (LastRequest::default(), self.pauses.clone());
+        let queue = self.queues.add(client.address().map(|address| address.ip()).into());
         let connection = HalfClose::new(connection, last_request.clone());
-        let service = service_fn(move |mut request: Request<body::Incoming>| {
+        let service = service_fn(|mut request: Request<body::Incoming>| {
             let begun = last_request.begin(&request, &pauses);
             request.extensions_mut().insert(client.clone());
+            // A connection of HTTP/1.1 has one response at a time.
+            let queue = (request.version() == Version::HTTP_2).then(|| Arc::clone(&queue));
             let response = router.respond(request.map(axum::body::Body::new));
-            begun.then(|()| response)
+            begun
+                .then(|()| response)
+                .map_ok(|response| response.map(|body| QueuedBody::new(body, queue)))
         });
         let mut serving = pin!(self.http.serve_connection(TokioIo::new(connection), service));
         let served = timeout(self.connection_age_max, async {
@@ -168,7 +176,12 @@ impl Server {
             serving.as_mut().graceful_shutdown();
             serving.await
         });
-        if let Ok(Err(error)) = served.await {
+        let served = tokio::select! {
+            biased;
+            () = queue.evicted() => return,
+            served = served => served,
+        };
+        if let Ok(Err(error)) = served {
             tracing::debug!(%error, "a connection has failed");
         }
     }

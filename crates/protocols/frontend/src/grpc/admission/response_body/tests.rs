@@ -119,6 +119,17 @@ async fn shared_fields_are_part_of_the_message_and_count_once() {
 }
 
 #[test]
+fn pieces_grow_only_while_few_responses_are_open() {
+    let (responses, shared) = (responses(8 * MIB), Bytes::from(vec![7; MIB]));
+    let hold = |_| hold_shared(&responses, CallerKey::Unknown, shared.clone()).unwrap();
+    let crowd: Vec<_> = (0..300).map(hold).collect();
+    let mut body = unary(message(MIB), &responses);
+    assert_eq!([(); 3].map(|()| next_piece(&mut body).len()), [PIECE_LEN_MIN; 3]);
+    drop(crowd);
+    assert!(next_piece(&mut body).len() > PIECE_LEN_MIN);
+}
+
+#[test]
 fn response_is_rejected_while_unread_ones_use_the_whole_limit() {
     let responses = responses(2 * MIB);
     let mut first = unary(message(MIB), &responses);

@@ -1,0 +1,246 @@
+//! Limits the memory of the data that HTTP/2 connections have accepted, and cannot send yet.
+//!
+//! The gateway limits long responses, but each stream also queues a short response or a piece of a long response. A
+//! client can leave all streams of many connections unread. A refusal would wait there too, so connections are closed.
+
+use std::{
+    collections::{BTreeMap, BinaryHeap, HashMap},
+    mem,
+    pin::Pin,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError, Weak,
+        atomic::{AtomicU64, AtomicUsize, Ordering},
+    },
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use axum::body::Body;
+use hyper::body::{Body as HttpBody, Buf, Bytes, Frame, SizeHint};
+use quorate_registry::CallerKey;
+use tokio::{sync::Notify, time::sleep};
+
+/// The memory of all queues of a port. Each of 10,000 clients can have a full frame in it.
+const LEN_MAX: usize = 256 << 20;
+
+/// The memory of a stream beside its data, which counts with its first frame.
+const STREAM_LEN: usize = 4 << 10;
+
+/// The same for each later frame.
+const FRAME_LEN: usize = 1 << 10;
+
+/// The pause between two searches of all connections, in which closed connections free their memory.
+const SEARCH_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The queues of the connections of a port.
+#[derive(Debug, Default)]
+pub(crate) struct SendQueues {
+    len: AtomicUsize,
+    full: Notify,
+    next_number: AtomicU64,
+    open: Mutex<BTreeMap<u64, Weak<SendQueue>>>,
+}
+
+/// The queue of a connection.
+#[derive(Debug)]
+pub(crate) struct SendQueue {
+    all: Arc<SendQueues>,
+    number: u64,
+    address: CallerKey,
+    len: AtomicUsize,
+    evicted: Notify,
+}
+
+/// A body whose data counts towards a queue, if there is a queue.
+pub(crate) struct QueuedBody {
+    body: Body,
+    queue: Option<Arc<SendQueue>>,
+    overhead: usize,
+}
+
+/// Data that counts until the connection has sent it.
+pub(crate) struct QueuedData {
+    bytes: Bytes,
+    queue: Option<Arc<SendQueue>>,
+    len: usize,
+}
+
+// === impl SendQueues ===
+
+impl SendQueues {
+    pub(crate) fn add(self: &Arc<Self>, address: CallerKey) -> Arc<SendQueue> {
+        let queue = Arc::new(SendQueue {
+            all: Arc::clone(self),
+            number: self.next_number.fetch_add(1, Ordering::Relaxed),
+            address,
+            len: AtomicUsize::new(0),
+            evicted: Notify::new(),
+        });
+        self.open().insert(queue.number, Arc::downgrade(&queue));
+        queue
+    }
+
+    /// Evicts connections whenever the limit is exceeded. Never ends.
+    pub(crate) async fn enforce_limit(&self) {
+        loop {
+            self.full.notified().await;
+            self.evict(LEN_MAX);
+            sleep(SEARCH_INTERVAL).await;
+        }
+    }
+
+    /// Beyond `len_max`, evicts the longest queue of the address with the most data, until a quarter is free.
+    fn evict(&self, len_max: usize) {
+        let queues: Vec<_> = self.open().values().filter_map(Weak::upgrade).collect();
+        let mut by_address: HashMap<CallerKey, BinaryHeap<(usize, usize)>> = HashMap::new();
+        for (index, queue) in queues.iter().enumerate() {
+            let len = queue.len.load(Ordering::Relaxed);
+            by_address.entry(queue.address).or_default().push((len, index));
+        }
+        let mut by_address = Vec::from_iter(by_address);
+        let sums = by_address
+            .iter()
+            .map(|(_, all)| all.iter().map(|(len, _)| len).sum::<usize>());
+        let mut sums: BinaryHeap<(usize, usize)> = sums.zip(0..).collect();
+        let mut total: usize = sums.iter().map(|(sum, _)| sum).sum();
+        let Some((_, largest)) = sums.peek().filter(|_| total > len_max) else {
+            return;
+        };
+        let caller = by_address[*largest].0;
+        tracing::warn!(%caller, "closing connections whose clients do not read their responses");
+        while total > len_max / 4 * 3
+            && let Some((sum, address)) = sums.pop()
+            && let Some((len, index)) = by_address[address].1.pop()
+        {
+            self.open().remove(&queues[index].number);
+            queues[index].evicted.notify_one();
+            sums.push((sum - len, address));
+            total -= len;
+        }
+    }
+
+    fn open(&self) -> MutexGuard<'_, BTreeMap<u64, Weak<SendQueue>>> {
+        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+// === impl SendQueue ===
+
+impl SendQueue {
+    /// Waits until the connection has to be closed.
+    pub(crate) async fn evicted(&self) {
+        self.evicted.notified().await;
+    }
+}
+
+impl Drop for SendQueue {
+    fn drop(&mut self) {
+        self.all.open().remove(&self.number);
+    }
+}
+
+// === impl QueuedBody ===
+
+impl QueuedBody {
+    pub(crate) fn new(body: Body, queue: Option<Arc<SendQueue>>) -> Self {
+        let overhead = STREAM_LEN;
+        Self { body, queue, overhead }
+    }
+
+    fn count(&mut self, bytes: Bytes) -> QueuedData {
+        let len = bytes.len() + mem::replace(&mut self.overhead, FRAME_LEN);
+        let queue = self.queue.clone();
+        if let Some(queue) = &queue {
+            queue.len.fetch_add(len, Ordering::Relaxed);
+            if queue.all.len.fetch_add(len, Ordering::Relaxed) + len > LEN_MAX {
+                queue.all.full.notify_one();
+            }
+        }
+        QueuedData { bytes, queue, len }
+    }
+}
+
+impl HttpBody for QueuedBody {
+    type Data = QueuedData;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<QueuedData>, axum::Error>>> {
+        let frame = Pin::new(&mut self.body).poll_frame(context);
+        frame.map_ok(|frame| frame.map_data(|bytes| self.count(bytes)))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+// === impl QueuedData ===
+
+impl Buf for QueuedData {
+    fn remaining(&self) -> usize {
+        self.bytes.len()
+    }
+
+    fn chunk(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    fn advance(&mut self, len: usize) {
+        self.bytes.advance(len);
+    }
+}
+
+impl Drop for QueuedData {
+    fn drop(&mut self) {
+        if let Some(queue) = &self.queue {
+            queue.len.fetch_sub(self.len, Ordering::Relaxed);
+            queue.all.len.fetch_sub(self.len, Ordering::Relaxed);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[test]
+    fn address_with_the_most_data_loses_its_longest_queues() {
+        let (all, busy, careless) = (
+            Arc::<SendQueues>::default(),
+            CallerKey::Administrator,
+            CallerKey::Unknown,
+        );
+        let queues = [
+            (busy, 50),
+            (careless, 20),
+            (careless, 30),
+            (careless, 25),
+            (careless, 15),
+        ]
+        .map(|(address, kib)| {
+            let queue = all.add(address);
+            let mut body = QueuedBody::new(Body::empty(), Some(Arc::clone(&queue)));
+            (queue, body.count(vec![0; (kib << 10) - STREAM_LEN].into()))
+        });
+        let evict = |kib: usize| {
+            all.evict(kib << 10);
+            queues
+                .each_ref()
+                .map(|(queue, _)| queue.evicted().now_or_never().is_some())
+        };
+        assert_eq!(evict(140), [false; 5]);
+        assert_eq!(evict(139), [false, false, true, true, false]);
+        assert_eq!(evict(139), [false; 5], "evicted queues no longer count");
+        drop(queues);
+        assert_eq!((all.len.load(Ordering::Relaxed), all.open().len()), (0, 0));
+    }
+}

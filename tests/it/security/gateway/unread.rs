@@ -1,0 +1,68 @@
+//! Clients that send requests over HTTP/2, and read none of the responses.
+
+use bytes::Bytes;
+use futures::future::join_all;
+use http_body_util::{BodyExt as _, Empty};
+use hyper::client::conn::http2::{Builder, SendRequest};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use serde_json::json;
+use tokio::{net::TcpSocket, task::JoinSet};
+
+use super::{Fixture, instance};
+
+const PATH: &str = "/v1/services/web/instances";
+
+async fn connect(
+    fixture: &Fixture,
+    host: u8,
+    window: u32,
+    tasks: &mut JoinSet<hyper::Result<()>>,
+) -> SendRequest<Empty<Bytes>> {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, host], 0).into()).unwrap();
+    let stream = socket.connect(fixture.member().addresses().client).await.unwrap();
+    let mut builder = Builder::new(TokioExecutor::new());
+    builder
+        .initial_stream_window_size(window)
+        .initial_connection_window_size(1 << 30);
+    let (sender, connection) = Box::pin(builder.handshake(TokioIo::new(stream))).await.unwrap();
+    tasks.spawn(connection);
+    sender
+}
+
+#[tokio::test]
+#[ignore = "long: routes"]
+async fn address_that_reads_no_responses_loses_only_its_own_connections() {
+    // With a short response, or a piece of a cached response, the streams would take more than 350 MiB.
+    let connections = 20;
+    for instances in [1, 2] {
+        let (fixture, mut body) = (Fixture::open("").await, instance());
+        body["metadata"] = json!({"text": "\"".repeat(7_400)});
+        for id in 0..instances {
+            fixture
+                .http()
+                .send("PUT", &format!("{PATH}/{id}"), body.to_string())
+                .await
+                .ok();
+        }
+        let request = || {
+            http::Request::get(format!("http://localhost{PATH}"))
+                .body(Empty::new())
+                .unwrap()
+        };
+        let (mut tasks, mut unread) = (JoinSet::new(), Vec::new());
+        let mut neighbour = connect(&fixture, 67, 1_000, &mut tasks).await;
+        for _ in 0..connections {
+            let mut sender = connect(&fixture, 66, 1, &mut tasks).await;
+            let responses = join_all((0..1_000).map(|_| sender.send_request(request()))).await;
+            unread.push((sender, responses));
+            let response = neighbour.send_request(request()).await.unwrap();
+            assert!(response.collect().await.unwrap().to_bytes().len() > instances * 14_800);
+        }
+        let closed = unread.iter().filter(|(sender, _)| sender.is_closed()).count();
+        assert!(
+            (connections / 4..connections).contains(&closed),
+            "{closed} of {connections}"
+        );
+    }
+}
