@@ -238,6 +238,10 @@ async fn initial_status_does_not_revive_a_service_that_was_removed_while_critica
         register(&api, service("1h")).await;
         assert_eq!(passing(&api, "web").await, [""; 0], "{removed}");
     }
+    // A repeated registration does not end the frequent probes.
+    register(&api, service("1h")).await;
+    sleep(Duration::from_secs(3)).await;
+    assert_eq!(passing(&api, "web").await, [""; 0]);
     let _listener = socket.listen(16).unwrap();
     wait_passing(&api, "web", &["web"]).await;
 }

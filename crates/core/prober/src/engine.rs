@@ -148,6 +148,14 @@ impl<H: ProberHost> Engine<H> {
                     target.allow_start(now);
                 }
                 let wait = self.removed.resume(target, now);
+                // A hanging instance also fails if each of its registrations is shorter than the timeout.
+                if target.unanswered >= target.target().timeout() {
+                    target.unanswered = Duration::ZERO;
+                    let result = ProbeResult::timeout(target.target().timeout());
+                    if let Some(transition) = transition(target, result, self.assignment, now) {
+                        self.host.report(transition);
+                    }
+                }
                 let interval = probe_interval(target, now);
                 // Targets that were added together are spread over the interval.
                 let at = now
@@ -248,7 +256,7 @@ impl<H: ProberHost> Engine<H> {
         let Stage::Running(probe) = std::mem::replace(&mut target.stage, Stage::Idle) else {
             return;
         };
-        target.was_interrupted = false;
+        (target.was_interrupted, target.unanswered) = (false, Duration::ZERO);
         let pace = target.target().check().pace;
         let result = target.outages.judge(pace, result, probe.reached_by, reached_by);
         // A retry that has succeeded during the probe is more recent.

@@ -101,6 +101,13 @@ impl From<hyper::Error> for ProbeFailure {
 // === impl ProbeResult ===
 
 impl ProbeResult {
+    pub(crate) fn timeout(time_max: Duration) -> Self {
+        Self {
+            timed_out: true,
+            ..Err(timeout_message(time_max)).into()
+        }
+    }
+
     pub(crate) fn responded(verdict: Verdict, output: CheckOutput) -> Self {
         Self {
             verdict,
@@ -185,10 +192,7 @@ impl ProbeClient {
             .await;
         match probed {
             Ok(Ok(result)) => result.into(),
-            Ok(Err(_elapsed)) => ProbeResult {
-                timed_out: true,
-                ..Err(timeout_message(time_max)).into()
-            },
+            Ok(Err(_elapsed)) => ProbeResult::timeout(time_max),
             Err(_panic) => Err(ProbeFailure::bad_response("the response made the probe panic")).into(),
         }
     }

@@ -31,6 +31,7 @@ struct Progress {
     streak: Streak,
     /// The time that was left until the next probe.
     wait: Duration,
+    unanswered: Duration,
     removed_at: Duration,
 }
 
@@ -43,15 +44,19 @@ impl RemovedTargets {
         if self.recent.len() >= RECENT_MAX {
             self.older = mem::take(&mut self.recent);
         }
-        let wait = match &state.stage {
-            Stage::Waiting(due) => due.at.saturating_sub(now),
-            Stage::Idle | Stage::Running(_) => Duration::ZERO,
-        };
-        let progress = Progress {
+        let mut progress = Progress {
             streak: state.streak,
-            wait,
+            wait: Duration::ZERO,
+            unanswered: state.unanswered,
             removed_at: now,
         };
+        match &state.stage {
+            Stage::Waiting(due) => progress.wait = due.at.saturating_sub(now),
+            Stage::Running(probe) if probe.leader_confirmed => {
+                progress.unanswered += now.saturating_sub(probe.started_at);
+            }
+            Stage::Idle | Stage::Running(_) => {}
+        }
         self.recent.insert(key(target), progress);
     }
 
@@ -62,7 +67,7 @@ impl RemovedTargets {
         if !state.target().is_healthy() || now > progress.removed_at + AGE_MAX {
             return None;
         }
-        state.streak = progress.streak;
+        (state.streak, state.unanswered) = (progress.streak, progress.unanswered);
         state.allow_start(now);
         Some(progress.wait)
     }

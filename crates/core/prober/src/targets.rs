@@ -44,6 +44,8 @@ pub(crate) struct TargetState {
     pub(crate) is_retrying: bool,
     /// Whether a registration has aborted a probe since the last result.
     pub(crate) was_interrupted: bool,
+    /// How long the probes that removals have aborted since the last result had waited, together.
+    pub(crate) unanswered: Duration,
     /// Whether the target already has its own random offset in the interval.
     pub(crate) is_spread: bool,
     /// The verdict that was reported last, and when, until the state contains it.
@@ -106,6 +108,7 @@ impl TargetState {
             confirm_from: Duration::ZERO,
             is_retrying: false,
             was_interrupted: false,
+            unanswered: Duration::ZERO,
             is_spread: false,
             reported: None,
         }

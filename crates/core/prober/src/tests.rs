@@ -158,6 +158,21 @@ async fn removals_do_not_keep_a_dead_instance_healthy() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn registrations_shorter_than_the_timeout_do_not_keep_a_hanging_instance_healthy() {
+    let hanging = Target::new(1, Hang).fall(1).timeout(seconds(10));
+    let targets = [hanging.initial(Verdict::Passing).health(Health::Passing)];
+    let mut rig = Rig::start(&targets);
+    for _ in 0..8 {
+        sleep(seconds(4)).await;
+        rig.set_targets(&[]);
+        sleep(seconds(1)).await;
+        rig.set_targets(&targets);
+    }
+    let (report, at) = rig.next_report().await;
+    assert!(report.verdict == Verdict::Critical && at <= seconds(40), "{at:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn failures_of_an_instance_that_was_removed_long_ago_do_not_count() {
     let targets = [Target::new(1, Refuse).initial(Verdict::Passing).health(Health::Passing)];
     let mut rig = Rig::start(&targets);

@@ -151,6 +151,16 @@ impl Access {
         self.roles.values()
     }
 
+    /// A hash of the roles that may register a service, apart from their rules for all services. The state stores it.
+    pub fn team_of(&self, service: &quorate_model::ServiceKey) -> Option<u64> {
+        let roles = self.roles().filter(|role| {
+            let mut patterns = role.service_patterns(quorate_model::ServiceAction::Register);
+            patterns.any(|pattern| pattern.matches(service) && !pattern.covers_all())
+        });
+        let hashes = roles.map(|role| xxhash_rust::xxh3::xxh3_64(role.name().as_str().as_bytes()));
+        hashes.reduce(u64::wrapping_add)
+    }
+
     /// A token, if it exists. It may have expired.
     pub fn token(&self, id: TokenId) -> Option<&Arc<Token>> {
         self.tokens.get(&id)

@@ -8,7 +8,7 @@ use quorate_model::{CheckName, InstanceKey, Revision, TokenId};
 
 use crate::largest_holder::RankedShares;
 
-/// The ids with failed probes in a cluster. Most ids never return, and a crash loop renews its record at each failure.
+/// The ids with failed probes in a cluster. Most ids never return, and a crash loop renews its record at each start.
 pub(crate) const FAILED_IDS_MAX: usize = 20_000;
 
 /// The failed probes of an instance id.
@@ -18,7 +18,8 @@ pub(crate) struct FailedProbes {
     /// The latest failure first. At least one name, and no more than an instance has checks.
     pub(crate) checks: Vec<CheckName>,
     pub(crate) changed_at: Revision,
-    /// The token of the lease of the instance, or else that of the write.
+    /// The token of the lease of the instance, or else that of the write. Without either, an id that stands for
+    /// the team of the service.
     pub(crate) token: Option<TokenId>,
 }
 

@@ -1,6 +1,6 @@
 //! Changes of the failed probes. Each change also updates the state hash.
 
-use quorate_model::{CheckName, FeatureLevel, Health, Instance, InstanceKey, limits};
+use quorate_model::{CheckName, FeatureLevel, Health, Instance, InstanceKey, TokenId, limits};
 
 use super::State;
 use crate::{
@@ -32,18 +32,29 @@ impl State {
         let critical = before.checks().map(|(check, _)| &check.name).filter(is_critical);
         let failed = critical.chain(recorded.iter().filter(|name| !is_critical(name)));
         let checks: Vec<CheckName> = failed.filter(has_no_result).take(limits::CHECKS_MAX).cloned().collect();
-        if checks == recorded {
+        // Each start renews the record, so that a crash loop is the last to be evicted.
+        let continues = after.is_some_and(|it| it.generation() == before.generation());
+        if checks == recorded && (continues || checks.is_empty()) {
             return;
         }
         if let Some(outdated) = self.failed_ids.remove(before.key()) {
             self.remove_from_hash(&ObjectV1::from(&outdated));
         }
-        self.put_failed_probes(FailedProbes {
+        if checks.is_empty() {
+            return;
+        }
+        let team = || {
+            self.access
+                .team_of(&before.key().service_key())
+                .map(TokenId::from_random)
+        };
+        let failed = FailedProbes {
             key: before.key().clone(),
             checks,
             changed_at: self.revision(),
-            token: self.lease_token_of(before).or(self.sender_token),
-        });
+            token: self.lease_token_of(before).or(self.sender_token).or_else(team),
+        };
+        self.put_failed_probes(failed);
     }
 
     /// Returns false if there is nothing to record, or the id has a record already.

@@ -7,7 +7,9 @@ use quorate_model::{
 };
 use quorate_state::{CheckReport, Command, Effect, Event, Mutation, MutationOutcome, Outcome, Rejection};
 
-use crate::samples::{Node, batch, deregister, key, parts, register, request_key, snapshot_round_trip, spec, spec_of};
+use crate::samples::{
+    Node, batch, deregister, key, parts, register, request_key, set_role, snapshot_round_trip, spec, spec_of, web,
+};
 
 /// The parts of an instance with these checks.
 fn checked(checks: Vec<Check>) -> SpecParts {
@@ -398,6 +400,28 @@ fn failure_outlasts_a_removal_and_other_registrations_until_the_probe_passes() {
             remove(&mut node);
         }
     }
+}
+
+#[test]
+fn failures_of_another_team_do_not_evict_a_failed_probe() {
+    let mut node = Node::at_level(FeatureLevel::FAILED_PROBES);
+    node.apply(&set_role("web", &[&format!("register {}", web())]));
+    start(&mut node, alive(), Some(Verdict::Critical), 80, 1);
+    let failed = node.state.instance(&key("a")).expect("registered").spec().clone();
+    node.apply(&deregister("a", None));
+    // As many as the cluster records.
+    for number in 0..20_000 {
+        for mut command in [register("a", failed.clone()), deregister("a", None)] {
+            if let Command::Mutate(Mutation::Register { key, .. } | Mutation::Deregister { key, .. }) = &mut command {
+                key.service = format!("job-{number}").parse().expect("valid");
+            }
+            assert_eq!(node.apply(&command).1.len(), 1);
+        }
+    }
+    assert_eq!(
+        start(&mut node, alive(), Some(Verdict::Passing), 80, 2),
+        Health::Unknown
+    );
 }
 
 #[test]

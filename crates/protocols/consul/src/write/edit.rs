@@ -12,7 +12,7 @@ use quorate_consul_mapping::{
     names, tags,
 };
 use quorate_model::{
-    Address, Availability, Check, CheckOptions, Checks, Endpoint, FeatureLevel, Holder, Incarnation, Instance,
+    Address, Availability, Check, CheckOptions, Checks, Endpoint, FeatureLevel, Health, Holder, Incarnation, Instance,
     InstanceSpec, InvalidValue, LeaseTtl, Liveness, Locality, Metadata, ProtocolName, RemoveAfter, ResolvedInstance,
     SpecParts, Tags, Verdict, Version, Weight, limits,
 };
@@ -124,7 +124,8 @@ impl Edit {
         let has_expired =
             |check: &Check| instance.liveness() == Liveness::Lapsed && attributes.has_ttl(check.name.as_str());
         let critical = instance.instance.checks().filter(|(check, state)| {
-            has_expired(check) || !matches!(Verdict::try_from(state.health), Ok(Verdict::Passing | Verdict::Warning))
+            let is_healthy = matches!(state.health, Health::Passing | Health::Warning);
+            has_expired(check) || !(is_healthy || is_status_withheld(&instance.instance, check))
         });
         let results = instance.instance.checks().filter_map(|(check, state)| {
             let verdict = Verdict::try_from(state.health)
@@ -159,7 +160,9 @@ impl Edit {
     pub(super) fn restart_recent_probes(&mut self, age_ms: u64) {
         for (check, options, _) in &self.checks {
             let round = check.pace.interval() + options.timeout.map_or(check.pace.timeout(), Duration::from);
-            if check.probe.is_active() && Duration::from_millis(age_ms) < round * check.pace.fall().into() {
+            let is_recent = Duration::from_millis(age_ms) < round * check.pace.fall().into();
+            let has_failed = self.before.as_ref().is_some_and(|it| is_status_withheld(it, check));
+            if check.probe.is_active() && is_recent || has_failed {
                 self.critical.insert(check.name.to_string());
             }
         }
@@ -377,6 +380,15 @@ impl Edit {
         parts.metadata = Metadata::parse(metadata)?;
         InstanceSpec::new(parts)
     }
+}
+
+/// Whether the state machine withholds the `Status` of a probe that has failed. The `Status` has to stay in the
+/// registration then, so that the probe keeps running every second.
+fn is_status_withheld(instance: &Instance, check: &Check) -> bool {
+    instance.checks().enumerate().any(|(index, (current, state))| {
+        let has_status = instance.spec().checks().options(index).initial.is_some();
+        current.name == check.name && current.probe.is_active() && has_status && state.health == Health::Unknown
+    })
 }
 
 /// An address as the client has written it, if an endpoint would show it differently.

@@ -64,11 +64,19 @@ impl Naive {
             }
         }
         names.truncate(8);
-        if self.level >= 4 && names != recorded {
+        let mut team = None;
+        for role in &self.roles {
+            let mut patterns = role.service_patterns(quorate_model::ServiceAction::Register);
+            if patterns.any(|it| it.matches(&before.key().service_key()) && !it.covers_all()) {
+                team =
+                    Some(xxhash_rust::xxh3::xxh3_64(role.name().as_str().as_bytes()).wrapping_add(team.unwrap_or(0)));
+            }
+        }
+        let token = token.or(self.sender_token).or(team.map(TokenId::from_random));
+        if self.level >= 4 && (names != recorded || after.map(Instance::generation) != Some(before.generation())) {
             self.failed_probes.retain(|(key, ..)| key != before.key());
             if !names.is_empty() {
-                self.failed_probes
-                    .push((before.key().clone(), names, now, token.or(self.sender_token)));
+                self.failed_probes.push((before.key().clone(), names, now, token));
             }
         }
     }
