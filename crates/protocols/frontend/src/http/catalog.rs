@@ -68,9 +68,8 @@ impl<'a> InstanceList<'a> {
         mut query: ResolveRequest,
         mut element: impl FnMut(&Instance) -> Option<T>,
     ) -> Result<(), Status> {
-        if query.page_size == 0 {
-            query.page_size = PAGE_SIZE;
-        }
+        // Smaller pages would give the same list, and occupy the worker for longer.
+        query.page_size = PAGE_SIZE;
         let mut len = 0;
         for service in self.services(&query).await? {
             let mut query = ResolveRequest {
@@ -78,7 +77,10 @@ impl<'a> InstanceList<'a> {
                 ..query.clone()
             };
             loop {
-                let mut page: ResolveResponse = self.rpc.ask("Registry/Resolve", &query).await?;
+                let mut page: ResolveResponse = match self.rpc.ask("Registry/Resolve", &query).await {
+                    Err(status) if Reason::of(&status) == Reason::RequestTooLarge => return Err(too_long()),
+                    page => page?,
+                };
                 page.instances.iter_mut().for_each(quorate_proto::convert::merge_labels);
                 len += page.instances.iter().map(Instance::encoded_len).sum::<usize>();
                 if len > INSTANCES_LEN_MAX {
