@@ -119,7 +119,7 @@ impl<H: ProberHost> Engine<H> {
 
     fn update_targets(&mut self) {
         let list = Arc::clone(&self.target_lists.borrow_and_update());
-        self.assignment = list.assignment;
+        let is_reassigned = std::mem::replace(&mut self.assignment, list.assignment) != list.assignment;
         let changes = self.targets.replace(&list);
         if !changes.removed.is_empty() {
             self.waiting_retries.retain(|id| self.targets.get_mut(*id).is_some());
@@ -136,6 +136,10 @@ impl<H: ProberHost> Engine<H> {
                 Stage::Running(probe) => probe.abort.abort(),
             }
         }
+        if is_reassigned {
+            // The checks may pass on other members before they return.
+            self.removed = RemovedTargets::default();
+        }
         for id in changes.redefined {
             self.apply_definition(id, now);
         }
@@ -149,8 +153,8 @@ impl<H: ProberHost> Engine<H> {
                 }
                 let wait = self.removed.resume(target, now);
                 // A hanging instance also fails if each of its registrations is shorter than the timeout.
-                if target.unanswered >= target.target().timeout() {
-                    target.unanswered = Duration::ZERO;
+                if target.unanswered >= Some(target.target().timeout()) {
+                    target.unanswered = Some(Duration::ZERO);
                     let result = ProbeResult::timeout(target.target().timeout());
                     if let Some(transition) = transition(target, result, self.assignment, now) {
                         self.host.report(transition);
@@ -256,7 +260,8 @@ impl<H: ProberHost> Engine<H> {
         let Stage::Running(probe) = std::mem::replace(&mut target.stage, Stage::Idle) else {
             return;
         };
-        (target.was_interrupted, target.unanswered) = (false, Duration::ZERO);
+        target.was_interrupted = false;
+        target.unanswered = target.unanswered.map(|_| Duration::ZERO);
         let pace = target.target().check().pace;
         let result = target.outages.judge(pace, result, probe.reached_by, reached_by);
         // A retry that has succeeded during the probe is more recent.

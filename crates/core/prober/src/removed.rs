@@ -1,6 +1,6 @@
 //! The progress of probes whose instance was removed or lapsed while it was healthy without a successful probe.
 //!
-//! A registration with a healthy initial result continues from there. Otherwise a dead instance would keep its traffic
+//! The next registration continues from there. Otherwise an initial result would give a dead instance traffic for ever
 //! if each of its registrations ended before a full count of failures.
 
 use std::{collections::BTreeMap, mem, time::Duration};
@@ -38,7 +38,8 @@ struct Progress {
 impl RemovedTargets {
     pub(crate) fn record(&mut self, state: &TargetState, now: Duration) {
         let target = state.target();
-        if target.options().initial.is_none() || !target.is_healthy() || state.streak.ends_with_success() {
+        let is_trusted = target.options().initial.is_some() && target.is_healthy();
+        if !(is_trusted || state.unanswered.is_some()) || state.streak.ends_with_success() {
             return;
         }
         if self.recent.len() >= RECENT_MAX {
@@ -47,7 +48,7 @@ impl RemovedTargets {
         let mut progress = Progress {
             streak: state.streak,
             wait: Duration::ZERO,
-            unanswered: state.unanswered,
+            unanswered: state.unanswered.unwrap_or_default(),
             removed_at: now,
         };
         match &state.stage {
@@ -60,14 +61,14 @@ impl RemovedTargets {
         self.recent.insert(key(target), progress);
     }
 
-    /// Gives a new target that starts healthy the failures of its predecessor. Returns the time until its first probe.
+    /// Gives a new target the failures of its predecessor. Returns the time until its first probe.
     pub(crate) fn resume(&mut self, state: &mut TargetState, now: Duration) -> Option<Duration> {
         let key = key(state.target());
         let progress = self.recent.remove(&key).or_else(|| self.older.remove(&key))?;
-        if !state.target().is_healthy() || now > progress.removed_at + AGE_MAX {
+        if now > progress.removed_at + AGE_MAX {
             return None;
         }
-        (state.streak, state.unanswered) = (progress.streak, progress.unanswered);
+        (state.streak, state.unanswered) = (progress.streak, Some(progress.unanswered));
         state.allow_start(now);
         Some(progress.wait)
     }

@@ -44,8 +44,9 @@ pub(crate) struct TargetState {
     pub(crate) is_retrying: bool,
     /// Whether a registration has aborted a probe since the last result.
     pub(crate) was_interrupted: bool,
-    /// How long the probes that removals have aborted since the last result had waited, together.
-    pub(crate) unanswered: Duration,
+    /// Present if the target continues the probes of a removed target: how long the probes that removals have aborted
+    /// since the last result had waited, together.
+    pub(crate) unanswered: Option<Duration>,
     /// Whether the target already has its own random offset in the interval.
     pub(crate) is_spread: bool,
     /// The verdict that was reported last, and when, until the state contains it.
@@ -108,7 +109,7 @@ impl TargetState {
             confirm_from: Duration::ZERO,
             is_retrying: false,
             was_interrupted: false,
-            unanswered: Duration::ZERO,
+            unanswered: None,
             is_spread: false,
             reported: None,
         }

@@ -173,6 +173,31 @@ async fn registrations_shorter_than_the_timeout_do_not_keep_a_hanging_instance_h
 }
 
 #[tokio::test(start_paused = true)]
+async fn registration_without_an_initial_result_passes_failures_on() {
+    let trusted = [Target::new(1, Refuse).initial(Verdict::Passing).health(Health::Passing)];
+    let mut rig = Rig::start(&trusted);
+    rig.wait_for_probes(1, 2).await;
+    for targets in [&[Target::new(1, Refuse).health(Health::Unknown)][..], &[], &trusted] {
+        sleep(Duration::from_millis(1)).await;
+        rig.set_targets(targets);
+    }
+    let since = rig.elapsed();
+    assert!(rig.next_report().await.1 <= since + seconds(10));
+}
+
+#[tokio::test(start_paused = true)]
+async fn failures_do_not_return_with_a_check_that_another_member_has_run() {
+    let targets = [Target::new(1, Refuse).initial(Verdict::Passing).health(Health::Passing)];
+    let mut rig = Rig::start(&targets);
+    rig.wait_for_probes(1, 2).await;
+    sleep(seconds(1)).await;
+    rig.set_targets_of_assignment(8, &[]);
+    sleep(seconds(30)).await;
+    rig.set_targets_of_assignment(9, &targets);
+    rig.expect_no_report_for(seconds(19)).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn failures_of_an_instance_that_was_removed_long_ago_do_not_count() {
     let targets = [Target::new(1, Refuse).initial(Verdict::Passing).health(Health::Passing)];
     let mut rig = Rig::start(&targets);
