@@ -33,36 +33,29 @@ async fn connect(
 #[tokio::test]
 #[ignore = "long: routes"]
 async fn address_that_reads_no_responses_loses_only_its_own_connections() {
-    // With a short response, or a piece of a cached response, the streams would take more than 350 MiB.
-    let connections = 20;
-    for instances in [1, 2] {
-        let (fixture, mut body) = (Fixture::open("").await, instance());
-        body["metadata"] = json!({"text": "\"".repeat(7_400)});
-        for id in 0..instances {
-            fixture
-                .http()
-                .send("PUT", &format!("{PATH}/{id}"), body.to_string())
-                .await
-                .ok();
-        }
-        let request = || {
-            http::Request::get(format!("http://localhost{PATH}"))
-                .body(Empty::new())
-                .unwrap()
-        };
-        let (mut tasks, mut unread) = (JoinSet::new(), Vec::new());
-        let mut neighbour = connect(&fixture, 67, 1_000, &mut tasks).await;
-        for _ in 0..connections {
-            let mut sender = connect(&fixture, 66, 1, &mut tasks).await;
-            let responses = join_all((0..1_000).map(|_| sender.send_request(request()))).await;
-            unread.push((sender, responses));
-            let response = neighbour.send_request(request()).await.unwrap();
-            assert!(response.collect().await.unwrap().to_bytes().len() > instances * 14_800);
-        }
-        let closed = unread.iter().filter(|(sender, _)| sender.is_closed()).count();
-        assert!(
-            (connections / 4..connections).contains(&closed),
-            "{closed} of {connections}"
-        );
+    // Unlike long responses, short responses never expire. So the result does not depend on the speed of the machine.
+    let (fixture, mut body) = (Fixture::open("").await, instance());
+    body["metadata"] = json!({"text": "\"".repeat(7_400)});
+    fixture
+        .http()
+        .send("PUT", &format!("{PATH}/a"), body.to_string())
+        .await
+        .ok();
+    let request = || {
+        http::Request::get(format!("http://localhost{PATH}"))
+            .body(Empty::new())
+            .unwrap()
+    };
+    let (mut tasks, mut unread) = (JoinSet::new(), Vec::new());
+    let mut neighbour = connect(&fixture, 67, 1_000, &mut tasks).await;
+    for _ in 0..20 {
+        let mut sender = connect(&fixture, 66, 1, &mut tasks).await;
+        let responses = join_all((0..1_000).map(|_| sender.send_request(request()))).await;
+        unread.push((sender, responses));
+        let response = neighbour.send_request(request()).await.unwrap();
+        assert!(response.collect().await.unwrap().to_bytes().len() > 14_800);
     }
+    let open = unread.iter().filter(|(sender, _)| !sender.is_closed()).count();
+    // Each connection counts about 19 MiB. The member keeps between 192 and 256 MiB.
+    assert!((9..=13).contains(&open), "{open}");
 }
