@@ -181,7 +181,12 @@ impl Naive {
                     previous: Some(previous),
                 } => (previous, Some(&**instance)),
                 Event::Delete { previous } => (previous, None),
-                _ => continue,
+                Event::Put { .. }
+                | Event::OverrideSet { .. }
+                | Event::OverrideCleared { .. }
+                | Event::GuardRaised { .. }
+                | Event::GuardDropped { .. }
+                | Event::Key(_) => continue,
             };
             let lease = tokens.iter().find(|(id, _)| before.lease() == Some(*id));
             self.follow_failed_probes(now, before, after, lease.and_then(|(_, token)| *token));
