@@ -306,7 +306,10 @@ class Cluster:
                         raise
                     logger.debug("%s %s: member %s: %s", request.method, request.target, member, error)
                     may_have_effect |= is_unknown and request.method != "GET"
-                    problems[member] = error
+                    # An attempt that the deadline cuts short must not hide the cause, such as an invalid certificate.
+                    is_cut_short = remaining < silence and time.monotonic() >= deadline
+                    if may_have_effect or not is_cut_short or member not in problems:
+                        problems[member] = error
                     if isinstance(error.__cause__, Abandoned):
                         reported_by = error.__cause__.reported_by
                         self._replace(member, reported_by)

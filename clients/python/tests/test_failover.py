@@ -108,6 +108,13 @@ class FailOver(TestCase):
         self.assertTrue(raised.exception.retryable)
         self.assertIn(address, str(raised.exception))
 
+    def test_attempt_that_the_deadline_cuts_short_does_not_hide_the_cause(self) -> None:
+        silent_from = time.monotonic() + 5
+        member = self.member(lambda _: SILENCE if time.monotonic() > silent_from else (503, error("NO_QUORUM", True)))
+        with self.assertRaises(UnavailableError) as raised:
+            Quorate(member.address, timeout=6).resolve("web")
+        self.assertEqual(raised.exception.reason, "NO_QUORUM")
+
     def test_write_without_any_response_has_unknown_outcome(self) -> None:
         member = self.member(CLOSE)
         with self.assertRaises(OutcomeUnknownError):
