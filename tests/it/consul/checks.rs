@@ -247,6 +247,30 @@ async fn initial_status_does_not_revive_a_service_that_was_removed_while_critica
 }
 
 #[tokio::test]
+async fn initial_status_does_not_revive_a_failed_service_under_new_names() {
+    let cluster = start(1, "").await;
+    let api = api(&cluster, 1);
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind((address(&cluster, 1).ip(), 0).into()).unwrap();
+    let target = socket.local_addr().unwrap().to_string();
+    let service = |[name, id, check]: [&str; 3], interval: &str| {
+        let check = json!({ "CheckID": check, "TCP": target, "Interval": interval, "Status": "passing" });
+        json!({ "Name": name, "ID": id, "Port": 80, "Check": check })
+    };
+    register(&api, service(["web", "a", "first"], "1s")).await;
+    wait_passing(&api, "web", &[]).await;
+    for names in [["web", "a", "second"], ["shop", "a", "second"], ["shop", "b", "third"]] {
+        put_ok(&api, "/v1/agent/service/deregister/a", "").await;
+        register(&api, service(names, "1h")).await;
+        assert_eq!(passing(&api, names[0]).await, [""; 0], "{names:?}");
+    }
+    let explained = cluster.run(&["resolve", "shop", "--explain"]).await;
+    assert!(format!("{explained:?}").contains("earlier probe"), "{explained:?}");
+    let _listener = socket.listen(16).unwrap();
+    wait_passing(&api, "shop", &["b"]).await;
+}
+
+#[tokio::test]
 async fn repaired_service_with_an_initial_status_has_time_to_start() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);
@@ -297,15 +321,17 @@ async fn unchanged_probe_keeps_its_status_and_its_sessions_in_a_new_generation()
 async fn alternating_registrations_do_not_keep_a_dead_instance_passing() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);
-    for variants in [
+    // Each case has its own port, so that it inherits no failures.
+    for (port, variants) in (1..).zip([
         [("ttl", "1h", "2s"), ("ttl", "2h", "2s")],
         [("pace", "1h", "2s"), ("pace", "1h", "1s")],
         [("web", "1h", "2s"), ("shop", "1h", "2s")],
-    ] {
+    ]) {
+        let target = format!("127.0.0.1:{port}");
         let (id, started) = (variants[0].0, Instant::now());
         for (name, ttl, interval) in variants.into_iter().cycle() {
             let probe =
-                json!({ "TCP": "127.0.0.1:1", "Interval": interval, "FailuresBeforeCritical": 3, "Status": "passing" });
+                json!({ "TCP": target, "Interval": interval, "FailuresBeforeCritical": 3, "Status": "passing" });
             let checks = json!([probe, { "TTL": ttl, "Status": "passing" }]);
             register(&api, json!({ "Name": name, "ID": id, "Port": 80, "Checks": checks })).await;
             if passing(&api, name).await.is_empty() {

@@ -144,32 +144,36 @@ impl<H: ProberHost> Engine<H> {
             self.apply_definition(id, now);
         }
         for id in changes.added {
-            if let Some(target) = self.targets.get_mut(id) {
-                let check = target.target();
-                let may_be_removed =
-                    check.combined_health() == Health::Unknown && check.options().remove_after.is_some();
-                if may_be_removed || check.is_initial_result_withheld() {
-                    target.allow_start(now);
-                }
-                let wait = self.removed.resume(target, now);
-                // A hanging instance also fails if each of its registrations is shorter than the timeout.
-                if target.unanswered >= Some(target.target().timeout()) {
-                    target.unanswered = Some(Duration::ZERO);
-                    let result = ProbeResult::timeout(target.target().timeout());
-                    if let Some(transition) = transition(target, result, self.assignment, now) {
-                        self.host.report(transition);
-                    }
-                }
-                let interval = probe_interval(target, now);
-                // Targets that were added together are spread over the interval.
-                let at = now
-                    + wait
-                        .filter(|wait| *wait <= interval)
-                        .unwrap_or_else(|| (self.random_delay)(interval));
-                target.is_spread = target.target().current_health() != Health::Unknown;
-                schedule_probe(&mut self.schedule, id, target, at);
+            self.schedule_first_probe(id, now);
+        }
+    }
+
+    fn schedule_first_probe(&mut self, id: TargetId, now: Duration) {
+        let Some(target) = self.targets.get_mut(id) else {
+            return;
+        };
+        let check = target.target();
+        let may_be_removed = check.combined_health() == Health::Unknown && check.options().remove_after.is_some();
+        if may_be_removed || check.is_initial_result_withheld() {
+            target.allow_start(now);
+        }
+        let wait = self.removed.resume(target, now);
+        // A hanging instance also fails if each of its registrations is shorter than the timeout.
+        if target.unanswered >= Some(target.target().timeout()) {
+            target.unanswered = Some(Duration::ZERO);
+            let result = ProbeResult::timeout(target.target().timeout());
+            if let Some(transition) = transition(target, result, self.assignment, now) {
+                self.host.report(transition);
             }
         }
+        let interval = probe_interval(target, now);
+        // Targets that were added together are spread over the interval.
+        let at = now
+            + wait
+                .filter(|wait| *wait <= interval)
+                .unwrap_or_else(|| (self.random_delay)(interval));
+        target.is_spread = target.target().current_health() != Health::Unknown;
+        schedule_probe(&mut self.schedule, id, target, at);
     }
 
     /// Makes a new definition apply soon. Repeated definitions delay a result by one timeout at most.

@@ -158,6 +158,41 @@ async fn removals_do_not_keep_a_dead_instance_healthy() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn failures_follow_the_instance_id_and_the_request_within_a_team() {
+    for (names, port, team, inherits) in [
+        (["web", "i-1", "other"], 81, 1, true),
+        (["shop", "new", "other"], 80, 1, true),
+        (["web", "new", "alive"], 81, 1, false),
+        (["shop", "i-1", "alive"], 80, 2, false),
+    ] {
+        let trusted = |target: Target| [target.initial(Verdict::Passing).health(Health::Passing)];
+        let mut rig = Rig::start(&trusted(Target::new(1, Refuse).team(1)));
+        rig.wait_for_probes(1, 2).await;
+        rig.set_targets(&trusted(Target::new(1, Refuse).named(names).port(port).team(team)));
+        rig.next_report().await;
+        assert_eq!(rig.probe_count(1), if inherits { 3 } else { 5 }, "{names:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn removals_by_another_team_do_not_evict_failures() {
+    let trusted = |number| {
+        Target::new(number, Refuse)
+            .initial(Verdict::Passing)
+            .health(Health::Passing)
+    };
+    let mut rig = Rig::start(&[trusted(1)]);
+    rig.wait_for_probes(1, 2).await;
+    let others: Vec<_> = (2..=20_002).map(|number| trusted(number).team(2)).collect();
+    for targets in [&others[..], &[], &[trusted(1)]] {
+        sleep(Duration::from_millis(1)).await;
+        rig.set_targets(targets);
+    }
+    rig.next_report().await;
+    assert_eq!(rig.probe_count(1), 3);
+}
+
+#[tokio::test(start_paused = true)]
 async fn registrations_shorter_than_the_timeout_do_not_keep_a_hanging_instance_healthy() {
     let hanging = Target::new(1, Hang).fall(1).timeout(seconds(10));
     let targets = [hanging.initial(Verdict::Passing).health(Health::Passing)];

@@ -15,5 +15,5 @@ pub(crate) mod reads;
 pub(crate) mod search;
 pub(crate) mod selection;
 pub(crate) mod service_metrics;
-pub(crate) mod team;
+mod team;
 mod writes;

@@ -8,7 +8,7 @@ use quorate_model::{
     limits::{ROLES_MAX, TOKENS_MAX},
 };
 
-use crate::{Command, Limit, Rejection, Requirement};
+use crate::{Command, Limit, Rejection, Requirement, teams::Teams};
 
 /// The roles and tokens, and whether members enforce them.
 ///
@@ -37,6 +37,8 @@ use crate::{Command, Limit, Rejection, Requirement};
 pub struct Access {
     enforcement: Enforcement,
     roles: OrdMap<RoleName, Role>,
+    /// An index of `roles`.
+    teams: Teams,
     tokens: OrdMap<TokenId, Arc<Token>>,
     /// An index of `tokens`. Tokens that are not imported can share a hash.
     hashes: OrdSet<([u8; 32], TokenId)>,
@@ -153,12 +155,7 @@ impl Access {
 
     /// A hash of the roles that may register a service, apart from their rules for all services. The state stores it.
     pub fn team_of(&self, service: &quorate_model::ServiceKey) -> Option<u64> {
-        let roles = self.roles().filter(|role| {
-            let mut patterns = role.service_patterns(quorate_model::ServiceAction::Register);
-            patterns.any(|pattern| pattern.matches(service) && !pattern.covers_all())
-        });
-        let hashes = roles.map(|role| xxhash_rust::xxh3::xxh3_64(role.name().as_str().as_bytes()));
-        hashes.reduce(u64::wrapping_add)
+        self.teams.of(service)
     }
 
     /// A token, if it exists. It may have expired.
@@ -235,11 +232,14 @@ impl Access {
     }
 
     pub(crate) fn put_role(&mut self, role: Role) -> Option<Role> {
-        self.roles.insert(role.name().clone(), role)
+        let replaced = self.remove_role(role.name());
+        self.teams.add(&role);
+        self.roles.insert(role.name().clone(), role);
+        replaced
     }
 
     pub(crate) fn remove_role(&mut self, name: &RoleName) -> Option<Role> {
-        self.roles.remove(name)
+        self.roles.remove(name).inspect(|role| self.teams.remove(role))
     }
 
     pub(crate) fn put_token(&mut self, token: Arc<Token>) -> Option<Arc<Token>> {

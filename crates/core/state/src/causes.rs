@@ -178,7 +178,8 @@ fn wrong_health(instance: &Instance) -> String {
     };
     let output = state.output.as_str();
     match (health, output.is_empty()) {
-        (Health::Unknown, _) => format!("check {} has no result yet", check.name),
+        (Health::Unknown, true) => format!("check {} has no result yet", check.name),
+        (Health::Unknown, false) => format!("check {} has no result yet: {output}", check.name),
         (_, true) => format!("check {} is {health}", check.name),
         (_, false) => format!("check {} is {health}: {output}", check.name),
     }

@@ -1,4 +1,4 @@
-//! The probes that were critical when their registration was replaced or removed, and have not passed since.
+//! Records of probes that have been critical, and have not passed since.
 //!
 //! A healthy initial result does not apply to them, or an instance in a crash loop would get traffic at each start.
 //! See docs/adr/0059-failed-probes.md.
@@ -8,62 +8,84 @@ use quorate_model::{CheckName, InstanceKey, Revision, TokenId};
 
 use crate::largest_holder::RankedShares;
 
-/// The ids with failed probes in a cluster. Most ids never return, and a crash loop renews its record at each start.
-pub(crate) const FAILED_IDS_MAX: usize = 20_000;
+/// The records of 20,000 instances with a failed probe. Most instances never return, and a crash loop renews its
+/// records at each start.
+pub(crate) const FAILURES_MAX: usize = 60_000;
 
-/// The failed probes of an instance id.
+/// What a later registration can have in common with a failed probe.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Subject {
+    /// An instance id, with any probes.
+    Instance(InstanceKey),
+    /// A check of an instance id, with any address.
+    Check(InstanceKey, CheckName),
+    /// The same request to the same address, under any name. Other teams can neither add nor end the record.
+    Request { team: Option<u64>, digest: u128 },
+}
+
+/// The record of a failure.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct FailedProbes {
-    pub(crate) key: InstanceKey,
-    /// The latest failure first. At least one name, and no more than an instance has checks.
-    pub(crate) checks: Vec<CheckName>,
-    pub(crate) changed_at: Revision,
+pub(crate) struct Failure {
+    pub(crate) subject: Subject,
+    pub(crate) renewed_at: Revision,
     /// The token of the lease of the instance, or else that of the write. Without either, an id that stands for
     /// the team of the service.
     pub(crate) token: Option<TokenId>,
 }
 
-/// The failed probes of all ids.
+/// The records of a cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct FailedIds {
-    by_key: OrdMap<InstanceKey, FailedProbes>,
-    by_token: OrdMap<Option<TokenId>, OrdSet<(Revision, InstanceKey)>>,
+pub(crate) struct FailedProbes {
+    by_subject: OrdMap<Subject, (Revision, Option<TokenId>)>,
+    by_token: OrdMap<Option<TokenId>, OrdSet<(Revision, Subject)>>,
     shares: RankedShares,
 }
 
-impl FailedIds {
+impl FailedProbes {
     pub(crate) fn len(&self) -> usize {
-        self.by_key.len()
+        self.by_subject.len()
     }
 
-    pub(crate) fn checks_of(&self, key: &InstanceKey) -> &[CheckName] {
-        self.by_key.get(key).map_or(&[], |failed| &failed.checks)
+    pub(crate) fn contains(&self, subject: &Subject) -> bool {
+        self.by_subject.contains_key(subject)
     }
 
-    pub(crate) fn into_values(self) -> impl Iterator<Item = FailedProbes> {
-        self.by_key.into_iter().map(|(_, failed)| failed)
+    pub(crate) fn into_values(self) -> impl Iterator<Item = Failure> {
+        self.by_subject.into_iter().map(failure)
     }
 
-    /// Adds the record of an id that has none. Beyond `max`, evicts the oldest record of the token with the most records.
-    pub(crate) fn insert(&mut self, failed: FailedProbes, max: usize) -> Option<FailedProbes> {
-        self.shares.add(failed.token);
-        let by_age = self.by_token.entry(failed.token).or_default();
-        by_age.insert((failed.changed_at, failed.key.clone()));
-        self.by_key.insert(failed.key.clone(), failed);
+    /// Adds the record of a subject that has none. Beyond `max`, evicts the oldest record of the token with the most
+    /// records.
+    pub(crate) fn insert(&mut self, failure: Failure, max: usize) -> Option<Failure> {
+        self.shares.add(failure.token);
+        let by_age = self.by_token.entry(failure.token).or_default();
+        by_age.insert((failure.renewed_at, failure.subject.clone()));
+        self.by_subject
+            .insert(failure.subject, (failure.renewed_at, failure.token));
         let by_age = self.by_token.get(&self.shares.largest())?;
         let (_, evicted) = by_age.get_min().filter(|_| self.len() > max)?.clone();
         self.remove(&evicted)
     }
 
-    pub(crate) fn remove(&mut self, key: &InstanceKey) -> Option<FailedProbes> {
-        let failed = self.by_key.remove(key)?;
-        self.shares.remove(failed.token);
-        let by_age = self.by_token.entry(failed.token).or_default();
-        by_age.remove(&(failed.changed_at, key.clone()));
+    pub(crate) fn remove(&mut self, subject: &Subject) -> Option<Failure> {
+        // A removal copies shared nodes even if it finds nothing.
+        let failure = failure((subject.clone(), *self.by_subject.get(subject)?));
+        self.by_subject.remove(subject);
+        self.shares.remove(failure.token);
+        let by_age = self.by_token.entry(failure.token).or_default();
+        by_age.remove(&(failure.renewed_at, subject.clone()));
         if by_age.is_empty() {
-            self.by_token.remove(&failed.token);
+            self.by_token.remove(&failure.token);
         }
-        Some(failed)
+        Some(failure)
+    }
+}
+
+fn failure((subject, (renewed_at, token)): (Subject, (Revision, Option<TokenId>))) -> Failure {
+    Failure {
+        subject,
+        renewed_at,
+        token,
     }
 }
 
@@ -72,25 +94,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn token_with_ever_new_ids_evicts_only_its_own_oldest_records() {
-        let mut ids = FailedIds::default();
+    fn token_with_ever_new_failures_evicts_only_its_own_oldest_records() {
+        let mut failed = FailedProbes::default();
         let evicted = (1..).zip([2, 1, 1, 1, 1, 1]).filter_map(|(revision, token)| {
-            let failed = FailedProbes {
-                key: InstanceKey {
-                    namespace: "shop".parse().unwrap(),
-                    service: "web".parse().unwrap(),
-                    id: format!("id-{}", 9 - revision).parse().unwrap(),
+            let failure = Failure {
+                subject: Subject::Request {
+                    team: None,
+                    digest: 9 - u128::from(revision),
                 },
-                checks: vec!["alive".parse().unwrap()],
-                changed_at: Revision::new(revision),
+                renewed_at: Revision::new(revision),
                 token: Some(TokenId::from_random(token)),
             };
-            Some(ids.insert(failed, 3)?.changed_at.get())
+            Some(failed.insert(failure, 3)?.renewed_at.get())
         });
         assert_eq!(evicted.collect::<Vec<_>>(), [2, 3, 4]);
-        for failed in ids.clone().into_values() {
-            ids.remove(&failed.key);
+        for failure in failed.clone().into_values() {
+            failed.remove(&failure.subject);
         }
-        assert_eq!(ids, FailedIds::default());
+        assert_eq!(failed, FailedProbes::default());
     }
 }

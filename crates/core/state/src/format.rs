@@ -34,6 +34,7 @@ pub(crate) use access::SenderV1;
 pub(crate) use atomic::batch_digest;
 pub use author::AuthorV1;
 pub(crate) use command::CommandV1;
+pub(crate) use failed_probes::request_digest;
 pub(crate) use keys::{key_objects, transaction_digest};
 pub(crate) use mutation::{item_len, mutation_digest};
 pub(crate) use object::{Object, ObjectV1, is_extended, object_hash, object_len};

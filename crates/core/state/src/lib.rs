@@ -54,6 +54,7 @@ mod schedule;
 mod service_changes;
 mod spelling;
 mod state;
+mod teams;
 mod token_shares;
 mod traffic;
 

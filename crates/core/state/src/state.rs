@@ -29,7 +29,7 @@ use crate::{
     apply,
     catalog::Catalog,
     check_deadlines::CheckDeadlines,
-    failed_probes::FailedIds,
+    failed_probes::FailedProbes,
     guards::{AgingCursor, Guards},
     leases::{LeaseLimits, Leases},
     member_ids::MemberIds,
@@ -96,7 +96,7 @@ pub struct State {
     drains_by_token: Schedule<Option<TokenId>, InstanceKey>,
     drains_by_service: Schedule<ServiceKey, InstanceKey>,
     retained_drains: RetainedDrains,
-    failed_ids: FailedIds,
+    failed_probes: FailedProbes,
     check_deadlines: CheckDeadlines,
     /// The instances with ids of the form `NODE:ID`, by the revision of their creation, for conditions on sets.
     created: OrdSet<(Revision, InstanceKey)>,

@@ -166,6 +166,21 @@ impl Target {
         self
     }
 
+    pub(super) fn team(mut self, team: u64) -> Self {
+        self.inner.team = Some(team);
+        self
+    }
+
+    /// Sets the names of the service, the instance and the check.
+    pub(super) fn named(self, [service, id, check]: [&str; 3]) -> Self {
+        let check = Check {
+            name: check.parse().unwrap(),
+            ..self.inner.check().clone()
+        };
+        self.check(check)
+            .with_parts(|parts| (parts.key.service, parts.key.id) = (service.parse().unwrap(), id.parse().unwrap()))
+    }
+
     pub(super) fn generation(self, generation: u64) -> Self {
         self.with_parts(|parts| parts.generation = Generation::new(generation))
     }

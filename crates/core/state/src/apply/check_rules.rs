@@ -3,7 +3,7 @@
 
 use quorate_model::{
     CheckName, CheckOptions, CheckOutput, CheckState, Checks, FeatureLevel, Health, Incarnation, Instance, InstanceKey,
-    Lease, LeaseId, LeaseKind, LeaseTtl, LogTime, RemoveAfter, Sequence, Verdict, limits,
+    InstanceSpec, Lease, LeaseId, LeaseKind, LeaseTtl, LogTime, RemoveAfter, Sequence, Verdict, limits,
 };
 
 use super::update_instance;
@@ -12,6 +12,9 @@ use crate::{
     check_deadlines::{CheckKey, Deadlines},
     guards::scopes_of,
 };
+
+/// The output of a probe whose initial result does not apply. It is part of the stored state.
+const WITHHELD: &str = "an earlier probe of this instance or address has failed, so the initial result does not apply";
 
 /// Rejects a write that may start timers if there is no capacity for them and for a lease of the instance.
 /// From [`FeatureLevel::TOKEN_SHARES`] on, only the checks count that it adds to the `current` instance.
@@ -29,24 +32,27 @@ pub(super) fn check_capacity(state: &State, checks: &Checks, current: Option<&In
 }
 
 /// Sets the initial health of the checks without a result. `states` may lack those at the end.
-/// A probe that has failed for this id needs a result of its own to be healthy.
+/// A probe that has failed in an earlier registration needs a result of its own to be healthy.
 pub(super) fn with_initial_health(
     state: &State,
     key: &InstanceKey,
-    checks: &Checks,
+    spec: &InstanceSpec,
     states: Box<[CheckState]>,
 ) -> Box<[CheckState]> {
+    let checks = spec.checks();
     if !checks.has_options() {
         return states;
     }
     let mut states = states.into_vec();
     states.resize_with(checks.len(), CheckState::unknown);
-    for (index, (check, CheckState { health, .. })) in checks.iter().zip(&mut states).enumerate() {
-        let needs_result = check.probe.is_active() && state.has_failed_probe(key, &check.name);
-        let initial = checks.options(index).initial;
-        let initial = initial.filter(|initial| *initial == Verdict::Critical || !needs_result);
-        if let (Health::Unknown, Some(initial)) = (*health, initial) {
-            *health = initial.into();
+    for (index, (check, CheckState { health, output, .. })) in checks.iter().zip(&mut states).enumerate() {
+        let (Health::Unknown, Some(initial)) = (*health, checks.options(index).initial) else {
+            continue;
+        };
+        if initial != Verdict::Critical && state.has_failed_probe(key, spec, check) {
+            *output = CheckOutput::from_lossy(WITHHELD);
+        } else {
+            (*health, *output) = (initial.into(), CheckOutput::default());
         }
     }
     states.into()

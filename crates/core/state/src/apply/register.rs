@@ -54,7 +54,7 @@ fn create(state: &mut State, key: &InstanceKey, request: &RegisterRequest<'_>, s
     let source = request.lease_source(state, None)?;
     let lease = resolve_lease(state, &source, request)?;
     let now = state.revision();
-    let checks = check_rules::with_initial_health(state, key, spec.checks(), Box::default());
+    let checks = check_rules::with_initial_health(state, key, &spec, Box::default());
     let drain = state.take_retained_drain(key, spec.holder(), lease);
     let event = state.put(Instance::new(InstanceParts {
         key: key.clone(),
@@ -114,7 +114,7 @@ fn replace(
             Some(_) => CheckState::carried_over(current.spec().checks(), current.check_states(), spec.checks()),
             None => Box::default(),
         };
-        let checks = check_rules::with_initial_health(state, current.key(), spec.checks(), states);
+        let checks = check_rules::with_initial_health(state, current.key(), &spec, states);
         let event = update_instance(state, current, |parts| {
             parts.checks = checks;
             if continued.is_none() {

@@ -125,7 +125,7 @@ pub(crate) enum ObjectV1 {
     /// Milliseconds since the Unix epoch. The only object that is not hashed.
     WallTime(u64),
     MirrorUse(super::recorded_use::MirrorUseV1),
-    FailedProbes(super::failed_probes::FailedProbesV1),
+    ProbeFailure(super::failed_probes::FailureV1),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -205,7 +205,7 @@ pub(crate) enum Object {
     Origin(crate::origins::OriginObject),
     Minimum(ServiceKey, MinAvailable),
     RetainedDrain(RetainedDrain),
-    FailedProbes(crate::failed_probes::FailedProbes),
+    ProbeFailure(crate::failed_probes::Failure),
     XdsUse,
     MirrorUse(quorate_model::RecordedMirror),
     Quota(KeyPattern, QuotaLimits),
@@ -213,7 +213,7 @@ pub(crate) enum Object {
 }
 
 /// Hash of an object, which is part of the state hash.
-pub(crate) fn object_hash(object: &ObjectV1) -> u128 {
+pub(crate) fn object_hash(object: &impl Serialize) -> u128 {
     // Does not compute the length first, which would cost more than growing the buffer for a few objects.
     let mut bytes = Vec::with_capacity(OBJECT_LEN_USUAL);
     bincode::DefaultOptions::new()
@@ -408,7 +408,7 @@ impl TryFrom<ObjectV1> for Object {
             ObjectV1::Copy(extended, origin) => Self::Instance(extended.parse_copy(origin)?),
             ObjectV1::RoleWithMirrors(role) => Self::Role(role.try_into()?),
             ObjectV1::RetainedDrain(drain) => Self::RetainedDrain(drain.try_into()?),
-            ObjectV1::FailedProbes(failed) => Self::FailedProbes(failed.try_into()?),
+            ObjectV1::ProbeFailure(failure) => Self::ProbeFailure(failure.try_into()?),
             ObjectV1::Quota(quota) => quota.parse(Self::Quota)?,
             ObjectV1::XdsUse => Self::XdsUse,
             ObjectV1::MirrorUse(mirror) => Self::MirrorUse(mirror.parse()?),

@@ -70,7 +70,7 @@ impl State {
             .chain(creators.map(|(object, token)| ObjectV1::creator(&object, token)))
             .chain(confined.map(|(scope, it)| ObjectV1::guard_faults(&scope, &it.faults)))
             .chain(drains.map(|drain| ObjectV1::from(&drain)))
-            .chain(self.failed_ids.clone().into_values().map(|it| ObjectV1::from(&it)))
+            .chain(self.failed_probes.clone().into_values().map(|it| ObjectV1::from(&it)))
             .chain(self.uses_xds.then_some(ObjectV1::XdsUse))
             .chain(mirrors.map(|mirror| ObjectV1::MirrorUse((&mirror).into())))
             .chain(self.wall_ms().map(ObjectV1::WallTime))
@@ -104,7 +104,7 @@ impl State {
             + self.claims.object_count()
             + self.creators.tokens.len()
             + self.retained_drains.len()
-            + self.failed_ids.len()
+            + self.failed_probes.len()
             + self.queries.count()
             + self.quotas.all().len()
             + usize::from(self.uses_xds)
@@ -167,7 +167,7 @@ impl State {
             Object::Origin(object) => self.restore_origin_object(object),
             Object::Creator(object, token) => self.restore_creator(&object, token),
             Object::RetainedDrain(drain) => self.put_retained_drain(drain),
-            Object::FailedProbes(failed) => self.put_failed_probes(failed),
+            Object::ProbeFailure(failure) => self.put_failure(failure),
             Object::Query(query) => self.restore_query(query),
             Object::Quota(pattern, limits) => self.restore_quota(&pattern, limits),
             Object::XdsUse => self.feature_level >= FeatureLevel::TRAFFIC && self.record_xds_use(),

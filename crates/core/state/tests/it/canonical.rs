@@ -4,9 +4,9 @@ use std::net::IpAddr;
 
 use quorate_model::{
     AddressKind, AnyOverrideTarget, Availability, Check, CheckState, Checks, Endpoint, Endpoints, GuardCause,
-    GuardScope, Health, InstanceKey, InstanceParts, InstancePatch, InstanceSpec, Lapse, LeaseKind, Lifetime, Locality,
-    Metadata, Override, OverrideTarget, Patch, Probe, Role, ServiceKey, ServiceSettings, StateHash, Tags, Token,
-    TokenId, Verdict,
+    GuardScope, Health, Instance, InstanceKey, InstanceParts, InstancePatch, InstanceSpec, Lapse, LeaseKind, Lifetime,
+    Locality, Metadata, Override, OverrideTarget, Patch, Probe, Role, ServiceKey, ServiceSettings, StateHash, Tags,
+    Token, TokenId, Verdict,
 };
 use quorate_state::{Effect, ItemOutcome, Limit, Mutation, MutationOutcome, RegistrationChange, Rejection, Takeover};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
@@ -72,14 +72,29 @@ pub(crate) fn hash(naive: &Naive) -> StateHash {
                 .iter()
                 .map(|(it, (at, token))| retained_drain(it, at.get(), *token)),
         )
-        .chain(naive.failed_probes.iter().map(|(key, names, at, token)| {
-            let bytes = Canonical::of(36).key(key).number(names.len() as u64);
-            let bytes = names.iter().fold(bytes, |bytes, name| bytes.text(name.as_str()));
-            bytes
+        .chain(naive.failed_probes.iter().map(|(subject, at, token)| {
+            Canonical::of(36)
+                .raw(subject)
                 .number(at.get())
                 .optional(*token, |bytes, token| bytes.number(token.get()))
         }))
         .fold(StateHash::EMPTY, |sum, object| sum.plus(xxh3_128(&object.0)))
+}
+
+/// The instance, the check and the request of a TCP probe.
+pub(crate) fn probe_subjects(team: Option<u64>, instance: &Instance, check: &Check) -> [Vec<u8>; 3] {
+    let (key, endpoints) = (instance.key(), instance.spec().endpoints().as_slice());
+    let probed = endpoints.get(usize::from(check.endpoint.get()));
+    let request = Canonical(Vec::new())
+        .text(key.namespace.as_str())
+        .optional(probed, address);
+    // TCP, without a method or a body.
+    let digest = xxh3_128(&request.raw(&[1, 0, 0]).0);
+    [
+        Canonical::of(0).key(key).0,
+        Canonical::of(1).key(key).text(check.name.as_str()).0,
+        Canonical::of(2).optional(team, Canonical::number).number(digest).0,
+    ]
 }
 
 fn retained_drain(instance: &InstanceParts, removed_at: u64, token: Option<TokenId>) -> Canonical {
@@ -396,17 +411,19 @@ fn mutation(mutation: &Mutation) -> Canonical {
     }
 }
 
-fn endpoint(bytes: Canonical, endpoint: &Endpoint) -> Canonical {
+fn address(bytes: Canonical, endpoint: &Endpoint) -> Canonical {
     let bytes = match endpoint.address.kind() {
         AddressKind::Ip(IpAddr::V4(ip)) => bytes.number(0_u64).raw(&ip.octets()),
         AddressKind::Ip(IpAddr::V6(ip)) => bytes.number(1_u64).raw(&ip.octets()),
         AddressKind::Host(name) => bytes.number(2_u64).text(name),
     };
-    bytes
-        .number(endpoint.port.get())
-        .optional(endpoint.protocol.as_ref(), |bytes, protocol| {
-            bytes.text(protocol.as_str())
-        })
+    bytes.number(endpoint.port.get())
+}
+
+fn endpoint(bytes: Canonical, endpoint: &Endpoint) -> Canonical {
+    address(bytes, endpoint).optional(endpoint.protocol.as_ref(), |bytes, protocol| {
+        bytes.text(protocol.as_str())
+    })
 }
 
 /// Bytes in the canonical encoding.

@@ -1,5 +1,7 @@
 //! Checks: their assignment to members, and the effects of results.
 
+mod failed_probes;
+
 use quorate_model::{
     Check, CheckOptions, CheckOutput, Checks, Endpoint, Endpoints, FeatureLevel, Generation, Health, HttpProbe,
     HttpProbeParts, Include, Instance, InstancePatch, LogIndex, MemberId, Probe, ProbeHeaders, Revision, SpecParts,
@@ -323,120 +325,6 @@ fn repeated_result_replaces_only_the_output_of_a_failure_from_level_4_on() {
             }));
         }
         assert_eq!(instance(&node, "a").check_states()[0].output.as_str(), expected);
-    }
-}
-
-/// Registers the instance `a` with one check, and returns its health.
-fn start(node: &mut Node, check: Check, initial: Option<Verdict>, port: u16, incarnation: u64) -> Health {
-    let (mut parts, mut options) = (spec_of(port, "pod", incarnation).into_parts(), CheckOptions::default());
-    options.initial = initial;
-    parts.checks = Checks::with_options(vec![(check, options)]).expect("few");
-    assert_eq!(node.apply(&register("a", spec(parts))).1.len(), 1);
-    health(node, "a")
-}
-
-#[test]
-fn initial_result_does_not_revive_a_failed_probe_from_level_4_on() {
-    for (level, initial, expected) in [
-        (FeatureLevel::FAILED_PROBES, Verdict::Passing, Health::Unknown),
-        (FeatureLevel::FAILED_PROBES, Verdict::Warning, Health::Unknown),
-        (FeatureLevel::FAILED_PROBES, Verdict::Critical, Health::Critical),
-        (FeatureLevel::ATOMIC, Verdict::Passing, Health::Passing),
-    ] {
-        let mut node = Node::at_level(level);
-        node.apply(&set_probers(&[1]));
-        let probers = node.state.revision();
-        let probe = |node: &mut Node, verdict| {
-            let result = report(node, "a", "alive", verdict);
-            node.apply(&report_checks(probers, 1, vec![result]));
-            assert_eq!(health(node, "a"), Health::from(verdict));
-        };
-        assert_eq!(start(&mut node, alive(), Some(initial), 80, 1), Health::from(initial));
-        probe(&mut node, Verdict::Critical);
-        // Two restarts, an update, and a restart on another port.
-        for (port, incarnation) in [(80, 2), (80, 3), (81, 3), (82, 4)] {
-            assert_eq!(start(&mut node, alive(), Some(initial), port, incarnation), expected);
-        }
-        probe(&mut node, Verdict::Passing);
-        assert_eq!(start(&mut node, alive(), Some(initial), 82, 5), Health::from(initial));
-    }
-}
-
-#[test]
-fn failure_outlasts_a_removal_and_other_registrations_until_the_probe_passes() {
-    let remove = |node: &mut Node| assert_eq!(node.apply(&deregister("a", None)).1.len(), 1);
-    let interruptions: [fn(&mut Node); 4] = [
-        remove,
-        |node| assert_eq!(start(node, alive(), None, 80, 2), Health::Unknown),
-        |node| assert_eq!(node.apply(&register("a", spec_of(80, "pod", 2))).1.len(), 1),
-        |node| {
-            let reported = check("alive", Probe::Reported);
-            assert_eq!(start(node, reported, Some(Verdict::Passing), 80, 2), Health::Passing);
-        },
-    ];
-    for (level, expected) in [
-        (FeatureLevel::FAILED_PROBES, Health::Unknown),
-        (FeatureLevel::ATOMIC, Health::Passing),
-    ] {
-        let mut node = Node::at_level(level);
-        node.apply(&set_probers(&[1]));
-        let probers = node.state.revision();
-        let probe = |node: &mut Node, verdict| {
-            let result = report(node, "a", "alive", verdict);
-            node.apply(&report_checks(probers, 1, vec![result]));
-        };
-        for interrupt in interruptions {
-            assert_eq!(
-                start(&mut node, alive(), Some(Verdict::Passing), 80, 1),
-                Health::Passing
-            );
-            probe(&mut node, Verdict::Critical);
-            for _ in 0..2 {
-                interrupt(&mut node);
-                assert_eq!(snapshot_round_trip(&node.state), node.state);
-                assert_eq!(start(&mut node, alive(), Some(Verdict::Passing), 80, 3), expected);
-            }
-            probe(&mut node, Verdict::Passing);
-            remove(&mut node);
-        }
-    }
-}
-
-#[test]
-fn failures_of_another_team_do_not_evict_a_failed_probe() {
-    let mut node = Node::at_level(FeatureLevel::FAILED_PROBES);
-    node.apply(&set_role("web", &[&format!("register {}", web())]));
-    start(&mut node, alive(), Some(Verdict::Critical), 80, 1);
-    let failed = node.state.instance(&key("a")).expect("registered").spec().clone();
-    node.apply(&deregister("a", None));
-    // As many as the cluster records.
-    for number in 0..20_000 {
-        for mut command in [register("a", failed.clone()), deregister("a", None)] {
-            if let Command::Mutate(Mutation::Register { key, .. } | Mutation::Deregister { key, .. }) = &mut command {
-                key.service = format!("job-{number}").parse().expect("valid");
-            }
-            assert_eq!(node.apply(&command).1.len(), 1);
-        }
-    }
-    assert_eq!(
-        start(&mut node, alive(), Some(Verdict::Passing), 80, 2),
-        Health::Unknown
-    );
-}
-
-#[test]
-fn initial_result_applies_unless_the_same_probe_was_critical() {
-    let critical = Some(Verdict::Critical);
-    for (before, initial, after) in [
-        (alive(), None, alive()),
-        (alive(), critical, check("other", Probe::Tcp)),
-        (alive(), critical, check("alive", Probe::Reported)),
-        (check("alive", Probe::Reported), critical, alive()),
-        (reported_check(), critical, reported_check()),
-    ] {
-        let mut node = Node::at_level(FeatureLevel::FAILED_PROBES);
-        start(&mut node, before, initial, 80, 1);
-        assert_eq!(start(&mut node, after, Some(Verdict::Passing), 80, 2), Health::Passing);
     }
 }
 

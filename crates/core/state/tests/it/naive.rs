@@ -10,8 +10,8 @@ mod senders;
 mod time;
 
 use quorate_model::{
-    CheckName, ClusterId, Epoch, FeatureLevel, GuardScope, InstanceKey, InstanceParts, Leadership, Lease, MemberId,
-    Override, Revision, Role, ServiceKey, ServicePattern, ServiceSettings, Token, TokenId,
+    ClusterId, Epoch, FeatureLevel, GuardScope, InstanceKey, InstanceParts, Leadership, Lease, MemberId, Override,
+    Revision, Role, ServiceKey, ServicePattern, ServiceSettings, Token, TokenId,
 };
 use quorate_state::{Command, Effect, Event, Guard, ItemOutcome, LapseState, LeaseGrant, Mutation, Outcome, Rejection};
 
@@ -33,8 +33,8 @@ pub(crate) struct Naive {
     /// Member ids and their nonces, the oldest first.
     pub(crate) nonces: Vec<(u64, u128)>,
     pub(crate) instances: Vec<InstanceParts>,
-    /// The failed probes that their instances no longer show, with the revision and the token of the last change.
-    pub(crate) failed_probes: Vec<(InstanceKey, Vec<CheckName>, Revision, Option<TokenId>)>,
+    /// The encoded subjects of failed probes, with the revision and the token of the last renewal.
+    pub(crate) failed_probes: Vec<(Vec<u8>, Revision, Option<TokenId>)>,
     /// The instances that have expired while they were not enabled, each with that revision and its token.
     pub(crate) retained_drains: Vec<(InstanceParts, (Revision, Option<TokenId>))>,
     pub(crate) leases: Vec<NaiveLease>,

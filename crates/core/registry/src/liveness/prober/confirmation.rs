@@ -9,7 +9,7 @@ use quorate_prober::{CONFIRMING_MEMBERS, CheckTarget, Confirmation, PROBES_MAX, 
 use tokio::sync::{Semaphore, oneshot};
 
 use super::MovedChecks;
-use crate::{TaskPolicy, Tasks, catalog::team::team_of};
+use crate::{TaskPolicy, Tasks};
 
 /// Concurrent probes on behalf of other members: the share of this member if all probes of the cluster need a
 /// confirmation, and a reserve for an uneven distribution.
@@ -116,7 +116,7 @@ async fn confirm(consensus: &Consensus, client: &ProbeClient, request: &ProbeReq
         check_index: check_index.ok_or("the check does not exist")?,
         instance,
         vote: None,
-        team: team_of(&consensus.view(), &request.key.service_key()),
+        team: consensus.view().access().team_of(&request.key.service_key()),
     };
     match client.confirm(&target).await {
         Confirmation::Responded(verdict, output) => Ok(Some((verdict, output))),

@@ -7,7 +7,7 @@ use quorate_prober::{CheckTarget, TargetList};
 use quorate_state::{Probers, Service, State};
 use tokio::{sync::watch, time::sleep};
 
-use crate::{catalog::team::team_of, consensus_api::ConsensusApi};
+use crate::consensus_api::ConsensusApi;
 
 /// How long changes are collected before the list is updated: probes need not start any sooner.
 const BATCH_DELAY: Duration = Duration::from_millis(50);
@@ -94,7 +94,7 @@ fn targets(own: MemberId, probers: &Probers, view: &State, service: &Service) ->
                     instance: Arc::clone(instance),
                     check_index: index,
                     vote: state.vote_of(own),
-                    team: *team.get_or_insert_with(|| team_of(view, service.key())),
+                    team: *team.get_or_insert_with(|| view.access().team_of(service.key())),
                 });
             }
         }

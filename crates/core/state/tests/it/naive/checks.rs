@@ -7,6 +7,7 @@ use quorate_model::{
 use quorate_state::{CheckReport, Effect, Event, MutationOutcome, Outcome, Rejection};
 
 use super::{Applied, Naive, instances, instances::shared};
+use crate::canonical::probe_subjects;
 
 /// The states of the checks of `spec`. Unchanged checks keep the state that they have in `old`.
 pub(super) fn carried_over(old: Option<&InstanceParts>, spec: &InstanceSpec) -> Box<[CheckState]> {
@@ -49,21 +50,10 @@ impl Naive {
         after: Option<&Instance>,
         token: Option<TokenId>,
     ) {
-        let record = self.failed_probes.iter().find(|(key, ..)| key == before.key());
-        let recorded = record.map(|(_, names, ..)| names.clone()).unwrap_or_default();
-        let mut names = vec![];
-        for (check, state) in before.checks() {
-            if check.probe.is_active() && state.health == Health::Critical {
-                names.push(check.name.clone());
-            }
-        }
-        names.extend(recorded.clone());
-        for (check, state) in after.into_iter().flat_map(Instance::checks) {
-            if check.probe.is_active() && state.health != Health::Unknown {
-                names.retain(|name| *name != check.name);
-            }
-        }
-        names.truncate(8);
+        let results = |it: &Instance| {
+            let checks = it.checks().map(|(check, state)| (check.clone(), state.health));
+            (it.generation(), checks.collect::<Vec<_>>())
+        };
         let mut team = None;
         for role in &self.roles {
             let mut patterns = role.service_patterns(quorate_model::ServiceAction::Register);
@@ -73,11 +63,36 @@ impl Naive {
             }
         }
         let token = token.or(self.sender_token).or(team.map(TokenId::from_random));
-        if self.level >= 4 && (names != recorded || after.map(Instance::generation) != Some(before.generation())) {
-            self.failed_probes.retain(|(key, ..)| key != before.key());
-            if !names.is_empty() {
-                self.failed_probes.push((before.key().clone(), names, now, token));
-            }
+        let probes = |instance: &Instance| -> Vec<_> {
+            let active = instance.checks().filter(|(check, _)| check.probe.is_active());
+            active
+                .map(|(check, state)| (probe_subjects(team, instance, check), state.health))
+                .collect()
+        };
+        let (old, new) = (probes(before), after.map(probes).unwrap_or_default());
+        let is_healthy = |probe: &(_, Health)| probe.1 <= Health::Warning;
+        if self.level < 4 || after.map(results) == Some(results(before)) || old.iter().chain(&new).all(is_healthy) {
+            return;
+        }
+        for subject in old.iter().chain(&new).flat_map(|(subjects, _)| subjects) {
+            let has = |probes: &[([Vec<u8>; 3], Health)], health| {
+                probes.iter().any(|it| it.1 == health && it.0.contains(subject))
+            };
+            let has_passed = new
+                .iter()
+                .filter(|it| is_healthy(it))
+                .any(|([instance, name, request], _)| {
+                    let was_healthy = old.iter().any(|it| is_healthy(it) && it.0[1] == *name);
+                    subject == instance && new.iter().all(is_healthy)
+                        || [name, request].contains(&subject) && !was_healthy
+                });
+            let is_recorded = self.failed_probes.iter().any(|it| it.0 == *subject);
+            let failed_before = has(&old, Health::Critical) || has(&old, Health::Unknown) && is_recorded;
+            let has_failed = has(&new, Health::Critical) || failed_before && !has_passed;
+            self.failed_probes
+                .retain(|it| it.0 != *subject || !(has_failed || has_passed));
+            self.failed_probes
+                .extend(has_failed.then(|| (subject.clone(), now, token)));
         }
     }
 
