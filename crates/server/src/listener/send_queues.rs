@@ -16,7 +16,11 @@ use std::{
 };
 
 use axum::body::Body;
-use hyper::body::{Body as HttpBody, Buf, Bytes, Frame, SizeHint};
+use hyper::{
+    HeaderMap, Response,
+    body::{Body as HttpBody, Buf, Bytes, Frame, SizeHint},
+    header::{CACHE_CONTROL, HeaderValue},
+};
 use quorate_registry::CallerKey;
 use tokio::{sync::Notify, time::sleep};
 
@@ -107,7 +111,7 @@ impl SendQueues {
             return;
         };
         let caller = by_address[*largest].0;
-        tracing::warn!(%caller, "closing connections whose clients do not read their responses");
+        tracing::warn!(%caller, "too many responses wait for their clients: closing the fullest connections");
         while total > len_max / 4 * 3
             && let Some((sum, address)) = sums.pop()
             && let Some((len, index)) = by_address[address].1.pop()
@@ -142,7 +146,33 @@ impl Drop for SendQueue {
 // === impl QueuedBody ===
 
 impl QueuedBody {
-    pub(crate) fn new(body: Body, queue: Option<Arc<SendQueue>>) -> Self {
+    pub(crate) fn wrap(response: Response<Body>, queue: Option<Arc<SendQueue>>) -> Response<Self> {
+        let (mut parts, body) = response.into_parts();
+        let mut body = Self::new(body, queue);
+        if body.is_end_stream() || body.size_hint().exact() == Some(0) {
+            body.count_headers(&mut parts.headers);
+        }
+        Response::from_parts(parts, body)
+    }
+
+    /// Counts a stream without data by one of its header values, which the connection drops when it sends them.
+    fn count_headers(&mut self, headers: &mut HeaderMap) {
+        if self.queue.is_none() || self.overhead != STREAM_LEN {
+            return;
+        }
+        if headers.is_empty() {
+            headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        }
+        self.overhead += headers.values().map(HeaderValue::len).sum::<usize>();
+        if let Some(value) = headers.values_mut().next() {
+            let counted = Bytes::from_owner(self.count(Bytes::copy_from_slice(value.as_bytes())));
+            *value = HeaderValue::from_maybe_shared(counted).unwrap_or_else(|_| value.clone());
+            // The table of the header compression would keep the value.
+            value.set_sensitive(true);
+        }
+    }
+
+    fn new(body: Body, queue: Option<Arc<SendQueue>>) -> Self {
         let overhead = STREAM_LEN;
         Self { body, queue, overhead }
     }
@@ -169,7 +199,12 @@ impl HttpBody for QueuedBody {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<QueuedData>, axum::Error>>> {
         let frame = Pin::new(&mut self.body).poll_frame(context);
-        frame.map_ok(|frame| frame.map_data(|bytes| self.count(bytes)))
+        frame.map_ok(|mut frame| {
+            if let Some(trailers) = frame.trailers_mut() {
+                self.count_headers(trailers);
+            }
+            frame.map_data(|bytes| self.count(bytes))
+        })
     }
 
     fn is_end_stream(&self) -> bool {
@@ -197,6 +232,12 @@ impl Buf for QueuedData {
     }
 }
 
+impl AsRef<[u8]> for QueuedData {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
 impl Drop for QueuedData {
     fn drop(&mut self) {
         if let Some(queue) = &self.queue {
@@ -208,9 +249,45 @@ impl Drop for QueuedData {
 
 #[cfg(test)]
 mod tests {
-    use futures::FutureExt as _;
+    use futures::{FutureExt as _, future};
+    use hyper::{server::conn::http2::Builder, service::service_fn};
+    use hyper_util::rt::{TokioExecutor, TokioIo};
+    use tokio::{
+        io::{AsyncWriteExt as _, copy, duplex, sink},
+        task::JoinSet,
+        time::timeout,
+    };
 
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn responses_without_data_count_until_they_are_sent() {
+        let all = Arc::<SendQueues>::default();
+        let queue = all.add(CallerKey::Unknown);
+        let respond = service_fn(move |_| {
+            future::ok::<_, axum::Error>(QueuedBody::wrap(Response::default(), Some(Arc::clone(&queue))))
+        });
+        let ((mut client, server), mut tasks) = (duplex(64 << 10), JoinSet::new());
+        tasks.spawn(
+            Builder::new(TokioExecutor::new())
+                .max_concurrent_streams(None)
+                .serve_connection(TokioIo::new(server), respond),
+        );
+        // The preface with empty settings, and `GET /` on more streams than the buffers have room for.
+        client
+            .write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0")
+            .await
+            .unwrap();
+        for stream in (1_u32..).step_by(2).take(5_000) {
+            let frame = [&[0, 0, 3, 1, 5], &stream.to_be_bytes()[..], &[0x82, 0x86, 0x84]].concat();
+            client.write_all(&frame).await.unwrap();
+        }
+        sleep(Duration::from_secs(1)).await;
+        assert!(all.len.load(Ordering::Relaxed) > 500 * STREAM_LEN);
+        let read = timeout(Duration::from_secs(1), copy(&mut client, &mut sink())).await;
+        assert!(read.is_err(), "the connection stays open");
+        assert_eq!(all.len.load(Ordering::Relaxed), 0);
+    }
 
     #[test]
     fn address_with_the_most_data_loses_its_longest_queues() {

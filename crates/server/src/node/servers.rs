@@ -166,7 +166,7 @@ impl Server {
             let response = router.respond(request.map(axum::body::Body::new));
             begun
                 .then(|()| response)
-                .map_ok(|response| response.map(|body| QueuedBody::new(body, queue)))
+                .map_ok(|response| QueuedBody::wrap(response, queue))
         });
         let mut serving = pin!(self.http.serve_connection(TokioIo::new(connection), service));
         let served = timeout(self.connection_age_max, async {
