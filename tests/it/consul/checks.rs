@@ -264,6 +264,13 @@ async fn initial_status_does_not_revive_a_failed_service_under_new_names() {
         register(&api, service(names, "1h")).await;
         assert_eq!(passing(&api, names[0]).await, [""; 0], "{names:?}");
     }
+    // Nomad would restart a task whose own check is critical. Load balancers read `/v1/health`.
+    let local = api.get("/v1/agent/checks").await.ok();
+    assert_eq!(
+        [&local["third"]["Status"], &local["_earlier_failure:third"]["Status"]],
+        ["passing", "critical"]
+    );
+    assert_eq!(api.get("/v1/health/checks/shop").await.ok()[0]["Status"], "critical");
     let explained = cluster.run(&["resolve", "shop", "--explain"]).await;
     assert!(format!("{explained:?}").contains("earlier probe"), "{explained:?}");
     let _listener = socket.listen(16).unwrap();

@@ -58,7 +58,8 @@ pub(crate) fn of(
 ) -> Vec<Check> {
     let indexes = Indexes::of(&instance.instance);
     let default_name = || format!("Service '{service_name}' check");
-    let checks = instance.instance.checks().map(|(check, state)| {
+    let checks = instance.instance.checks().enumerate().map(|(index, (check, state))| {
+        let initial = instance.spec().checks().options(index).initial;
         let name = check.name.as_str();
         let stored = attributes.and_then(|attributes| attributes.checks.get(name));
         let stored = stored.cloned().unwrap_or_default();
@@ -69,6 +70,9 @@ pub(crate) fn of(
             },
             name: stored.name.unwrap_or_else(default_name),
             status: status(state.health),
+            withheld: initial
+                .filter(|_| state.health == Health::Unknown)
+                .map(|it| status(it.into())),
             notes: stored.notes,
             output: state.output.to_string(),
             kind: match check.probe {
@@ -103,6 +107,22 @@ pub(crate) fn of(
     checks.extend(maintenance(instance, attributes, service_id));
     checks.sort_by(|one, other| one.id.cmp(&other.id));
     checks
+}
+
+/// Shows each withheld `Status`, beside a critical check that keeps the health of the service the same. Nomad restarts
+/// a task whose own check is critical, so a slow start would never pass after a failure.
+pub(crate) fn separate_withheld(checks: &mut Vec<Check>) {
+    let causes = checks.iter_mut().filter_map(|check| {
+        let declared = check.withheld.take()?;
+        let cause = Check {
+            id: format!("_earlier_failure:{}", check.id),
+            ..check.clone()
+        };
+        check.status = declared;
+        Some(cause)
+    });
+    let causes: Vec<Check> = causes.collect();
+    checks.extend(causes);
 }
 
 /// The check that shows an impairment.
@@ -151,6 +171,7 @@ fn maintenance(instance: &ResolvedInstance, attributes: Option<&Attributes>, ser
         notes,
         output: String::new(),
         kind: MAINTENANCE,
+        withheld: None,
         indexes: Indexes::of(&instance.instance),
     })
 }

@@ -61,6 +61,8 @@ pub(crate) struct Check {
     pub(crate) id: String,
     pub(crate) name: String,
     pub(crate) status: Status,
+    /// The `Status` of the registration, while an earlier failure withholds it.
+    pub(crate) withheld: Option<Status>,
     pub(crate) notes: String,
     pub(crate) output: String,
     pub(crate) kind: &'static str,

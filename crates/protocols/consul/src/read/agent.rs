@@ -19,7 +19,7 @@ use crate::{
     index::Topic,
     lookup,
     mapping::{
-        checks::AGENT_HEALTH,
+        checks::{AGENT_HEALTH, separate_withheld},
         entities::{MAINTENANCE, Service, Status},
         members::{self, VERSION},
         shapes,
@@ -120,6 +120,10 @@ pub(crate) async fn checks(call: Arc<Call>) -> Result<Response, Refusal> {
                 super::catalog::visible_node(call, view, &call.agent),
                 services_on(call, view, &call.agent),
             );
+            let services = services.map(|mut service| {
+                separate_withheld(&mut service.checks);
+                service
+            });
             // An agent does not list its own state.
             let checks = sorted_checks(Some(&node), services, |check| check.id != AGENT_HEALTH);
             Reply::json(call, &by_id(filter.select(checks).map(local), "CheckID", "ServiceName"))
