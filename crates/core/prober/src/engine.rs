@@ -268,6 +268,9 @@ impl<H: ProberHost> Engine<H> {
         target.unanswered = target.unanswered.map(|_| Duration::ZERO);
         let pace = target.target().check().pace;
         let result = target.outages.judge(pace, result, probe.reached_by, reached_by);
+        if result.verdict != Verdict::Critical {
+            self.removed.forget_request(target.target());
+        }
         // A retry that has succeeded during the probe is more recent.
         if target.reached_by == probe.reached_by {
             set_reached_by(&*self.peers, target, reached_by);

@@ -9,36 +9,35 @@ use std::{
     time::Duration,
 };
 
-use quorate_model::CheckName;
-
 use crate::{
     CheckTarget, Team,
     streak::Streak,
     targets::{Stage, TargetState},
 };
 
-/// The records of a member, which take some MiB. Beyond that, the team with the most records loses its oldest record.
-const RECORDS_MAX: usize = 20_000;
+/// The records of 20,000 targets, which take about 10 MiB. Beyond that, the team with the most records loses its
+/// oldest record.
+const RECORDS_MAX: usize = 60_000;
 
 /// Twice the longest pause that Kubernetes makes in a crash loop.
 const AGE_MAX: Duration = Duration::from_secs(600);
 
-/// The records of removed targets.
+/// A hash of what a target and its successor have in common.
+type Fingerprint = u64;
+
+/// The records of removed targets. Each fingerprint has its own copy, so that a healthy target that matches one
+/// fingerprint does not end the failures for the real successor.
 #[derive(Debug, Default)]
 pub(crate) struct RemovedTargets {
-    /// By team and number. No team is empty.
-    records: BTreeMap<Team, BTreeMap<u64, Progress>>,
-    /// The numbers of the records by each of their fingerprints.
-    index: BTreeSet<(u64, u64)>,
-    len: usize,
-    next_number: u64,
+    records: BTreeMap<Fingerprint, Progress>,
+    /// In the order of removal. No team is empty.
+    by_team: BTreeMap<Team, BTreeSet<(Duration, Fingerprint)>>,
     hasher: RandomState,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone, Copy)]
 struct Progress {
-    fingerprints: [u64; 3],
-    check: CheckName,
+    team: Team,
     streak: Streak,
     /// The time that was left until the next probe.
     wait: Duration,
@@ -54,8 +53,7 @@ impl RemovedTargets {
             return;
         }
         let mut progress = Progress {
-            fingerprints: self.fingerprints(target),
-            check: target.check().name.clone(),
+            team: target.team,
             streak: state.streak,
             wait: Duration::ZERO,
             unanswered: state.unanswered.unwrap_or_default(),
@@ -68,59 +66,58 @@ impl RemovedTargets {
             }
             Stage::Idle | Stage::Running(_) => {}
         }
-        let number = self.next_number;
-        self.next_number += 1;
-        self.len += 1;
-        self.index.extend(progress.fingerprints.map(|it| (it, number)));
-        self.records.entry(target.team).or_default().insert(number, progress);
-        if self.len > RECORDS_MAX
-            && let Some((team, records)) = self.records.iter().max_by_key(|(_, records)| records.len())
-            && let Some(oldest) = records.keys().next()
+        for fingerprint in self.fingerprints(target) {
+            self.take(fingerprint);
+            self.records.insert(fingerprint, progress);
+            self.by_team.entry(target.team).or_default().insert((now, fingerprint));
+        }
+        while self.records.len() > RECORDS_MAX
+            && let Some(largest) = self.by_team.values().max_by_key(|records| records.len())
+            && let Some((_, oldest)) = largest.first()
         {
-            self.take(*team, *oldest);
+            self.take(*oldest);
         }
     }
 
     /// Gives a new target the failures of its predecessor. Returns the time until its first probe.
     pub(crate) fn resume(&mut self, state: &mut TargetState, now: Duration) -> Option<Duration> {
-        let target = state.target();
-        let records = self.records.get(&target.team)?;
-        let [name, request, instance] = self.fingerprints(target);
-        let latest = |it| {
-            let numbers = self.index.range((it, 0)..=(it, u64::MAX)).rev();
-            let found = numbers.filter_map(|(_, number)| records.get_key_value(number));
-            found.take_while(|(_, progress)| now <= progress.removed_at + AGE_MAX)
-        };
-        let renamed = latest(instance).filter(|(_, old)| target.instance.spec().checks().get(&old.check).is_none());
-        let number = *latest(name).chain(latest(request)).chain(renamed).next()?.0;
-        let progress = self.take(target.team, number)?;
+        let matches = self.fingerprints(state.target()).map(|it| self.take(it));
+        let progress = matches
+            .into_iter()
+            .flatten()
+            .find(|it| now <= it.removed_at + AGE_MAX)?;
         (state.streak, state.unanswered) = (progress.streak, Some(progress.unanswered));
         state.allow_start(now);
         Some(progress.wait)
     }
 
-    fn take(&mut self, team: Team, number: u64) -> Option<Progress> {
-        let records = self.records.get_mut(&team)?;
-        let progress = records.remove(&number)?;
-        if records.is_empty() {
-            self.records.remove(&team);
+    /// Ends the record of a request that has succeeded.
+    pub(crate) fn forget_request(&mut self, target: &CheckTarget) {
+        if self.by_team.contains_key(&target.team) {
+            let [_, request, _] = self.fingerprints(target);
+            self.take(request);
         }
-        self.len -= 1;
-        for fingerprint in progress.fingerprints {
-            self.index.remove(&(fingerprint, number));
+    }
+
+    fn take(&mut self, fingerprint: Fingerprint) -> Option<Progress> {
+        let progress = self.records.remove(&fingerprint)?;
+        let of_team = self.by_team.entry(progress.team).or_default();
+        of_team.remove(&(progress.removed_at, fingerprint));
+        if of_team.is_empty() {
+            self.by_team.remove(&progress.team);
         }
         Some(progress)
     }
 
-    /// What a successor can have in common with a target: all names, the request and its address, or the instance id.
-    fn fingerprints(&self, target: &CheckTarget) -> [u64; 3] {
-        let (key, check) = (target.instance.key(), target.check());
+    /// The closest match first: the names, the request with its address, and the request of the instance.
+    fn fingerprints(&self, target: &CheckTarget) -> [Fingerprint; 3] {
+        let (key, check, options) = (target.instance.key(), target.check(), target.options());
         let address = (&target.endpoint().address, target.endpoint().port);
-        let request = (&check.probe, &target.options().method, &target.options().body);
+        let request = (&check.probe, &options.method, &options.body, target.timeout());
         [
-            self.hasher.hash_one((target.team, key, &check.name)),
+            self.hasher.hash_one((key, &check.name)),
             self.hasher.hash_one((target.team, &key.namespace, address, request)),
-            self.hasher.hash_one((target.team, key)),
+            self.hasher.hash_one((key, target.check_index, request)),
         ]
     }
 }

@@ -175,6 +175,34 @@ async fn failures_follow_the_instance_id_and_the_request_within_a_team() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn success_ends_only_the_failures_of_its_own_request() {
+    let trusted = |target: Target| target.initial(Verdict::Passing).health(Health::Passing);
+    for (number, healthy, successor, failures) in [(2, "i-1", "i-1", 1), (1, "sibling", "new", 3)] {
+        let healthy = |behavior| trusted(Target::new(number, behavior).named(["web", healthy, "other"]));
+        let mut targets = vec![trusted(Target::new(1, Refuse))];
+        targets.extend((number == 1).then(|| healthy(Refuse)));
+        let mut rig = Rig::start(&targets);
+        rig.wait_for_probes(1, 2 * targets.len()).await;
+        rig.set_targets(&[healthy(Accept)]);
+        rig.wait_for_probes(number, 2).await;
+        let before = rig.probe_count(1);
+        rig.set_targets(&[trusted(Target::new(1, Refuse).named(["web", successor, "alive"]))]);
+        rig.next_report().await;
+        assert_eq!(rig.probe_count(1) - before, failures, "{successor}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn aborted_probe_is_no_timeout_of_another_check() {
+    let trusted = |target: Target| [target.fall(1).initial(Verdict::Passing).health(Health::Passing)];
+    let mut rig = Rig::start(&trusted(Target::new(1, Hang).timeout(seconds(10))));
+    rig.wait_for_probes(1, 1).await;
+    sleep(seconds(5)).await;
+    rig.set_targets(&trusted(Target::new(1, Accept).named(["web", "i-1", "other"])));
+    rig.expect_no_report_for(seconds(60)).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn removals_by_another_team_do_not_evict_failures() {
     let trusted = |number| {
         Target::new(number, Refuse)

@@ -6,7 +6,7 @@ use quorate_model::{
 };
 
 use super::{MutationApplied, check_rules, update_instance};
-use crate::{LeaseRecord, Limit, MutationOutcome, RegistrationChange, Rejection, State};
+use crate::{Event, LeaseRecord, Limit, MutationOutcome, RegistrationChange, Rejection, State};
 
 /// A registration as the client requested it.
 pub(super) struct RegisterRequest<'a> {
@@ -69,6 +69,9 @@ fn create(state: &mut State, key: &InstanceKey, request: &RegisterRequest<'_>, s
         drains_until: drain.and_then(|drain| drain.drains_until),
         checks,
     }));
+    if let Event::Put { instance, .. } = &event {
+        state.record_failed_start(instance);
+    }
     check_rules::follow(state, &event);
     let outcome = MutationOutcome::Registered {
         generation: now.into(),

@@ -18,20 +18,29 @@ impl State {
         }
         let team = self.access.team_of(&key.service_key());
         let new = subjects(team, key, spec, check);
-        if let Some(current) = self.catalog.instance(key) {
-            // A healthy probe stays healthy beside a failed probe, because sessions can depend on it.
-            let mut healthy = probes(current, is_healthy);
-            if healthy.any(|old| old.name == check.name && subjects(team, key, current.spec(), old) == new) {
-                return false;
+        let is_recorded = |subject| self.failed_probes.contains(subject);
+        let Some(current) = self.catalog.instance(key) else {
+            return new.iter().any(is_recorded);
+        };
+        // A healthy probe stays healthy when it is edited or renamed, because traffic and sessions depend on it.
+        let [_, name, request] = &new;
+        let continues = probes(current, is_healthy).any(|old| {
+            let [_, old_name, old_request] = subjects(team, key, current.spec(), old);
+            if old_name == *name {
+                old_request == *request || !is_recorded(request)
+            } else {
+                old_request == *request && are_all_healthy(current)
             }
-            if probes(current, is_critical).next().is_some() {
-                return true;
-            }
-        }
-        new.iter().any(|subject| self.failed_probes.contains(subject))
+        });
+        !continues && (probes(current, is_critical).next().is_some() || new.iter().any(is_recorded))
     }
 
-    /// Records the probes that are or were critical, and ends the records of probes that have become healthy.
+    /// Records the probes of a new instance that start critical, or inherit a failure.
+    pub(crate) fn record_failed_start(&mut self, instance: &Instance) {
+        self.follow_failed_probes(instance, None);
+    }
+
+    /// Records the probes that have failed, and ends the records of probes that have become healthy.
     pub(super) fn follow_failed_probes(&mut self, before: &Instance, after: Option<&Instance>) {
         if self.feature_level < FeatureLevel::FAILED_PROBES
             || are_all_healthy(before) && after.is_none_or(are_all_healthy)
@@ -57,24 +66,38 @@ impl State {
 
     /// Whether each subject of a changed instance has failed or has passed. Later results replace earlier results.
     fn probe_results(&self, team: Option<u64>, before: &Instance, after: Option<&Instance>) -> BTreeMap<Subject, bool> {
-        let of = |instance: &Instance, check: &Check| subjects(team, instance.key(), instance.spec(), check);
-        // A start without a result renews its records, so that a crash loop is the last to be evicted.
-        let waiting = probes(before, |health| health == Health::Unknown).flat_map(|check| of(before, check));
-        let renewed = waiting.filter(|subject| self.failed_probes.contains(subject));
-        let failed = probes(before, is_critical).flat_map(|check| of(before, check));
-        let mut results: BTreeMap<_, _> = renewed.chain(failed).map(|subject| (subject, true)).collect();
+        let mut results: BTreeMap<_, _> = self.failures(team, before).map(|it| (it, true)).collect();
         if let Some(after) = after {
             for check in probes(after, is_healthy) {
-                let [instance, name, request] = of(after, check);
+                let [instance, name, request] = subjects(team, after.key(), after.spec(), check);
                 results.extend(are_all_healthy(after).then_some((instance, false)));
                 if probes(before, is_healthy).all(|old| old.name != check.name) {
                     results.extend([(name, false), (request, false)]);
                 }
             }
-            let failed = probes(after, is_critical).flat_map(|check| of(after, check));
-            results.extend(failed.map(|subject| (subject, true)));
+            results.extend(self.failures(team, after).map(|it| (it, true)));
         }
         results
+    }
+
+    /// The subjects of critical probes, and of their successors whose initial result is withheld. So each start renews
+    /// the records of a crash loop, and adds its new names and addresses.
+    fn failures(&self, team: Option<u64>, instance: &Instance) -> impl Iterator<Item = Subject> {
+        let has_one_probe = probes(instance, |_| true).count() == 1;
+        let failed = instance
+            .checks()
+            .enumerate()
+            .filter_map(move |(index, (check, state))| {
+                let is_withheld =
+                    state.health == Health::Unknown && instance.spec().checks().options(index).initial.is_some();
+                if !(check.probe.is_active() && (is_withheld || is_critical(state.health))) {
+                    return None;
+                }
+                let subjects = subjects(team, instance.key(), instance.spec(), check);
+                let [_, name, request] = subjects.each_ref().map(|it| self.failed_probes.contains(it));
+                (!is_withheld || has_one_probe || name || request).then_some(subjects)
+            });
+        failed.flatten()
     }
 
     /// Returns false if the feature level has no records, or the subject has a record already.
@@ -108,7 +131,7 @@ fn probes(instance: &Instance, matches: fn(Health) -> bool) -> impl Iterator<Ite
 
 fn has_same_results(before: &Instance, after: &Instance) -> bool {
     let [old, new] = [before, after].map(|it| it.checks().map(|(check, state)| (check, state.health)));
-    before.generation() == after.generation() && old.eq(new)
+    before.generation() == after.generation() && before.spec().endpoints() == after.spec().endpoints() && old.eq(new)
 }
 
 fn are_all_healthy(instance: &Instance) -> bool {

@@ -195,6 +195,42 @@ fn failure_follows_the_instance_id_and_the_request_within_a_team() {
 }
 
 #[test]
+fn failure_follows_ports_and_ids_that_change_in_turn() {
+    let mut node = Node::at_level(FeatureLevel::FAILED_PROBES);
+    declare(&mut node, "/web/a", 80, &[alive()]);
+    vote(&mut node, "a", "alive", Verdict::Critical);
+    for (name, port) in [("/web/a", 81), ("/web/b", 81), ("/web/b", 82), ("/web/c", 82)] {
+        assert_eq!(
+            declare(&mut node, name, port, &[alive()]),
+            [Health::Unknown],
+            "{name} {port}"
+        );
+    }
+}
+
+#[test]
+fn instance_that_is_created_or_moved_while_critical_has_a_failed_request() {
+    let mut node = Node::at_level(FeatureLevel::FAILED_PROBES);
+    for (name, port) in [("/web/b", 80), ("/web/c", 81)] {
+        start(&mut node, alive(), Some(Verdict::Critical), port, 1);
+        assert_eq!(declare(&mut node, name, port, &[alive()]), [Health::Unknown], "{port}");
+    }
+}
+
+#[test]
+fn healthy_instance_can_rename_a_probe_that_has_failed_for_another_instance() {
+    let mut node = Node::at_level(FeatureLevel::FAILED_PROBES);
+    for name in ["/web/a", "/web/b"] {
+        declare(&mut node, name, 80, &[alive()]);
+    }
+    vote(&mut node, "a", "alive", Verdict::Critical);
+    assert_eq!(
+        declare(&mut node, "/web/b", 80, &[check("other", Probe::Tcp)]),
+        [Health::Passing]
+    );
+}
+
+#[test]
 fn success_under_a_new_name_ends_the_failure() {
     let mut node = Node::at_level(FeatureLevel::FAILED_PROBES);
     declare(&mut node, "/web/a", 80, &[alive()]);
@@ -214,8 +250,7 @@ fn healthy_probe_neither_shares_nor_ends_the_failure_of_another_probe() {
         declare(&mut node, "/web/a", 80, &both),
         [Health::Unknown, Health::Passing]
     );
-    assert_eq!(declare(&mut node, "/web/a", 81, &[grpc()]), [Health::Unknown]);
-    vote(&mut node, "a", "grpc", Verdict::Passing);
+    assert_eq!(declare(&mut node, "/web/a", 81, &[grpc()]), [Health::Passing]);
     assert_eq!(
         declare(&mut node, "/web/a", 81, &both),
         [Health::Unknown, Health::Passing]

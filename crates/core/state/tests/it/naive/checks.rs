@@ -52,7 +52,11 @@ impl Naive {
     ) {
         let results = |it: &Instance| {
             let checks = it.checks().map(|(check, state)| (check.clone(), state.health));
-            (it.generation(), checks.collect::<Vec<_>>())
+            (
+                it.generation(),
+                it.spec().endpoints().clone(),
+                checks.collect::<Vec<_>>(),
+            )
         };
         let mut team = None;
         for role in &self.roles {
@@ -86,9 +90,7 @@ impl Naive {
                     subject == instance && new.iter().all(is_healthy)
                         || [name, request].contains(&subject) && !was_healthy
                 });
-            let is_recorded = self.failed_probes.iter().any(|it| it.0 == *subject);
-            let failed_before = has(&old, Health::Critical) || has(&old, Health::Unknown) && is_recorded;
-            let has_failed = has(&new, Health::Critical) || failed_before && !has_passed;
+            let has_failed = has(&new, Health::Critical) || has(&old, Health::Critical) && !has_passed;
             self.failed_probes
                 .retain(|it| it.0 != *subject || !(has_failed || has_passed));
             self.failed_probes
