@@ -23,7 +23,7 @@ impl State {
             return new.iter().any(is_recorded);
         };
         // A healthy probe stays healthy when it is edited or renamed, because traffic and sessions depend on it.
-        let [_, name, request] = &new;
+        let [instance, name, request] = &new;
         let continues = probes(current, is_healthy).any(|old| {
             let [_, old_name, old_request] = subjects(team, key, current.spec(), old);
             if old_name == *name {
@@ -32,7 +32,10 @@ impl State {
                 old_request == *request && are_all_healthy(current)
             }
         });
-        !continues && (probes(current, is_critical).next().is_some() || new.iter().any(is_recorded))
+        // An instance that works can add probes, even if it has once dropped a failed probe.
+        let works = are_all_healthy(current) && probes(current, is_healthy).next().is_some();
+        let has_failed = probes(current, is_critical).next().is_some() || is_recorded(instance) && !works;
+        !continues && (has_failed || is_recorded(name) || is_recorded(request))
     }
 
     /// Records the probes of a new instance that start critical, or inherit a failure.
@@ -70,9 +73,9 @@ impl State {
         if let Some(after) = after {
             for check in probes(after, is_healthy) {
                 let [instance, name, request] = subjects(team, after.key(), after.spec(), check);
-                results.extend(are_all_healthy(after).then_some((instance, false)));
                 if probes(before, is_healthy).all(|old| old.name != check.name) {
                     results.extend([(name, false), (request, false)]);
+                    results.extend(are_all_healthy(after).then_some((instance, false)));
                 }
             }
             results.extend(self.failures(team, after).map(|it| (it, true)));

@@ -231,6 +231,21 @@ fn healthy_instance_can_rename_a_probe_that_has_failed_for_another_instance() {
 }
 
 #[test]
+fn removal_of_the_failed_probe_does_not_end_the_failure_of_the_instance() {
+    let mut node = Node::at_level(FeatureLevel::FAILED_PROBES);
+    declare(&mut node, "/web/a", 80, &[alive(), grpc()]);
+    vote(&mut node, "a", "alive", Verdict::Critical);
+    assert_eq!(declare(&mut node, "/web/a", 80, &[grpc()]), [Health::Passing]);
+    let added = [grpc(), check("added", Probe::Tcp)];
+    assert_eq!(declare(&mut node, "/web/a", 81, &added), [Health::Passing; 2]);
+    node.apply(&deregister("a", None));
+    assert_eq!(
+        declare(&mut node, "/web/a", 82, &[check("new", Probe::Tcp)]),
+        [Health::Unknown]
+    );
+}
+
+#[test]
 fn success_under_a_new_name_ends_the_failure() {
     let mut node = Node::at_level(FeatureLevel::FAILED_PROBES);
     declare(&mut node, "/web/a", 80, &[alive()]);

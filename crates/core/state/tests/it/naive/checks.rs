@@ -87,8 +87,8 @@ impl Naive {
                 .filter(|it| is_healthy(it))
                 .any(|([instance, name, request], _)| {
                     let was_healthy = old.iter().any(|it| is_healthy(it) && it.0[1] == *name);
-                    subject == instance && new.iter().all(is_healthy)
-                        || [name, request].contains(&subject) && !was_healthy
+                    !was_healthy
+                        && (subject == instance && new.iter().all(is_healthy) || [name, request].contains(&subject))
                 });
             let has_failed = has(&new, Health::Critical) || has(&old, Health::Critical) && !has_passed;
             self.failed_probes
