@@ -1,6 +1,7 @@
 //! Accepts connections from clients and members, and limits their number.
 
 mod acceptor;
+mod backlog;
 mod client_hello;
 mod connection;
 mod contact;
@@ -31,6 +32,7 @@ use tokio_util::sync::CancellationToken;
 use crate::tls::ListenerTls;
 use acceptor::Acceptor;
 pub(crate) use acceptor::SURPLUS_MAX;
+pub(crate) use backlog::Backlog;
 pub(crate) use connection::Connection;
 pub use dns::DnsSockets;
 pub(crate) use dns::serve_dns_over_udp;

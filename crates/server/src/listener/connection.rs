@@ -31,7 +31,7 @@ pub(super) const PREFACE_TIME_MAX: Duration = Duration::from_secs(10);
 pub(super) const SURPLUS_PREFACE_TIME_MAX: Duration = Duration::from_millis(500);
 
 /// The first bytes of every HTTP/2 connection (RFC 9113, section 3.4).
-const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// An accepted connection. Occupies a slot until it is dropped.
 pub(crate) struct Connection {

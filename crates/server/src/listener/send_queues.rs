@@ -31,7 +31,7 @@ const LEN_MAX: usize = 256 << 20;
 const STREAM_LEN: usize = 4 << 10;
 
 /// The same for each later frame.
-const FRAME_LEN: usize = 1 << 10;
+pub(super) const FRAME_LEN: usize = 1 << 10;
 
 /// The pause between two searches of all connections, in which closed connections free their memory.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(10);
@@ -131,6 +131,18 @@ impl SendQueues {
 // === impl SendQueue ===
 
 impl SendQueue {
+    pub(super) fn add(&self, len: usize) {
+        self.len.fetch_add(len, Ordering::Relaxed);
+        if self.all.len.fetch_add(len, Ordering::Relaxed) + len > LEN_MAX {
+            self.all.full.notify_one();
+        }
+    }
+
+    pub(super) fn subtract(&self, len: usize) {
+        self.len.fetch_sub(len, Ordering::Relaxed);
+        self.all.len.fetch_sub(len, Ordering::Relaxed);
+    }
+
     /// Waits until the connection has to be closed.
     pub(crate) async fn evicted(&self) {
         self.evicted.notified().await;
@@ -181,10 +193,7 @@ impl QueuedBody {
         let len = bytes.len() + mem::replace(&mut self.overhead, FRAME_LEN);
         let queue = self.queue.clone();
         if let Some(queue) = &queue {
-            queue.len.fetch_add(len, Ordering::Relaxed);
-            if queue.all.len.fetch_add(len, Ordering::Relaxed) + len > LEN_MAX {
-                queue.all.full.notify_one();
-            }
+            queue.add(len);
         }
         QueuedData { bytes, queue, len }
     }
@@ -241,8 +250,7 @@ impl AsRef<[u8]> for QueuedData {
 impl Drop for QueuedData {
     fn drop(&mut self) {
         if let Some(queue) = &self.queue {
-            queue.len.fetch_sub(self.len, Ordering::Relaxed);
-            queue.all.len.fetch_sub(self.len, Ordering::Relaxed);
+            queue.subtract(self.len);
         }
     }
 }

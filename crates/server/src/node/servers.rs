@@ -15,7 +15,9 @@ use tokio::time::timeout;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::{service::Routes, transport::server::Connected as _};
 
-use crate::listener::{Connection, Connections, HalfClose, Incoming, LastRequest, Pauses, QueuedBody, SendQueues};
+use crate::listener::{
+    Backlog, Connection, Connections, HalfClose, Incoming, LastRequest, Pauses, QueuedBody, SendQueues,
+};
 
 /// The limit of connections from peers: a few per member, and some for nodes that want to join.
 pub(super) const PEER_CONNECTIONS_MAX: usize = 1_024;
@@ -122,7 +124,7 @@ impl Server {
             .keep_alive_interval(KEEPALIVE_INTERVAL)
             .keep_alive_timeout(KEEPALIVE_TIMEOUT)
             .max_pending_accept_reset_streams(RESETS_PENDING_MAX)
-            // The streams that this server resets would otherwise end a long-lived connection.
+            // The streams that this server resets would otherwise end a long-lived connection. `Backlog` limits them.
             .max_local_error_reset_streams(None);
         Self {
             http,
@@ -158,6 +160,7 @@ impl Server {
         let (last_request, pauses) = (LastRequest::default(), self.pauses.clone());
         let queue = self.queues.add(client.address().map(|address| address.ip()).into());
         let connection = HalfClose::new(connection, last_request.clone());
+        let (mut backlog, connection) = Backlog::observe(connection, Arc::clone(&queue));
         let service = service_fn(|mut request: Request<body::Incoming>| {
             let begun = last_request.begin(&request, &pauses);
             request.extensions_mut().insert(client.clone());
@@ -175,6 +178,12 @@ impl Server {
             }
             serving.as_mut().graceful_shutdown();
             serving.await
+        });
+        let mut served = pin!(served);
+        let served = std::future::poll_fn(|cx| {
+            let polled = served.as_mut().poll(cx);
+            backlog.update();
+            polled
         });
         let served = tokio::select! {
             biased;

@@ -6,7 +6,11 @@ use http_body_util::{BodyExt as _, Empty};
 use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::json;
-use tokio::{net::TcpSocket, task::JoinSet};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::TcpSocket,
+    task::JoinSet,
+};
 
 use super::{Fixture, instance};
 
@@ -58,4 +62,44 @@ async fn address_that_reads_no_responses_loses_only_its_own_connections() {
     let open = unread.iter().filter(|(sender, _)| !sender.is_closed()).count();
     // Each connection counts about 19 MiB. The member keeps between 192 and 256 MiB.
     assert!((9..=13).contains(&open), "{open}");
+}
+
+#[tokio::test]
+#[ignore = "long: routes"]
+async fn invalid_requests_close_a_connection_only_if_their_resets_stay_unread() {
+    let (fixture, socket) = (Fixture::open("").await, TcpSocket::new_v4().unwrap());
+    socket.set_recv_buffer_size(64 << 10).unwrap();
+    let mut stream = socket.connect(fixture.member().addresses().client).await.unwrap();
+    stream
+        .write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0")
+        .await
+        .unwrap();
+    let mut ids = (1_u32..).step_by(2);
+    let mut request = |head: &[u8]| {
+        [
+            &[0, 0, u8::try_from(head.len()).unwrap(), 1, 5],
+            &ids.next().unwrap().to_be_bytes()[..],
+            head,
+        ]
+        .concat()
+    };
+    // HTTP/2 forbids this header. One valid `GET /` in each round satisfies the keepalive.
+    let mut round = || {
+        let invalid: Vec<u8> = (0..1_000)
+            .flat_map(|_| request(b"\x82\x86\x84\0\x0aconnection\x05close"))
+            .collect();
+        [invalid, request(b"\x82\x86\x84")].concat()
+    };
+    // More resets than the limit has room for, of 13 bytes each.
+    for _ in 0..300 {
+        stream.write_all(&round()).await.unwrap();
+        stream.read_exact(&mut vec![0; 13_000]).await.unwrap();
+    }
+    for _ in 0..2_500 {
+        if stream.write_all(&round()).await.is_err() {
+            assert!(fixture.member().log().contains("closing the fullest connections"));
+            return;
+        }
+    }
+    panic!("the connection is still open");
 }
