@@ -16,7 +16,7 @@ use tonic::{Code, Status};
 use crate::grpc::{self, MAX_RESPONSE_BYTES, Method, PREFIX_LEN, Services, put_prefix};
 
 /// The longest response: the limit of the registry service for all instances of a service, with room for its header.
-const RESPONSE_LEN_MAX: usize = (16 << 20) + (64 << 10);
+pub(super) const RESPONSE_LEN_MAX: usize = (16 << 20) + (64 << 10);
 
 /// The gRPC services, on behalf of one HTTP request.
 #[derive(Debug, Clone)]
