@@ -254,7 +254,9 @@ async fn initial_status_does_not_revive_a_failed_service_under_new_names() {
     socket.bind((address(&cluster, 1).ip(), 0).into()).unwrap();
     let target = socket.local_addr().unwrap().to_string();
     let service = |[name, id, check]: [&str; 3], interval: &str| {
-        let check = json!({ "CheckID": check, "TCP": target, "Interval": interval, "Status": "passing" });
+        let check = json!({
+            "CheckID": check, "TCP": target, "Interval": interval, "FailuresBeforeCritical": 2, "Status": "passing"
+        });
         json!({ "Name": name, "ID": id, "Port": 80, "Check": check })
     };
     register(&api, service(["web", "a", "first"], "1s")).await;

@@ -157,6 +157,7 @@ impl<H: ProberHost> Engine<H> {
         if may_be_removed || check.is_initial_result_withheld() {
             target.allow_start(now);
         }
+        defer_failure(target, &mut self.random_delay, now);
         let wait = self.removed.resume(target, now);
         // A hanging instance also fails if each of its registrations is shorter than the timeout.
         if target.unanswered >= Some(target.target().timeout()) {
@@ -182,6 +183,7 @@ impl<H: ProberHost> Engine<H> {
             return;
         };
         target.allow_start(now);
+        defer_failure(target, &mut self.random_delay, now);
         let (interval, timeout) = (probe_interval(target, now), target.target().timeout());
         let at = match &target.stage {
             Stage::Waiting(due) if due.at > now + interval => {
@@ -320,6 +322,16 @@ fn set_reached_by(peers: &dyn Peers, target: &mut TargetState, reached_by: Reach
     }
 }
 
+/// Lets a probe whose initial result is withheld fail when it would have failed with that result. Nomad restarts a
+/// starting task if its check fails sooner, and accepts a broken deployment if its check fails later.
+fn defer_failure(state: &mut TargetState, random_delay: &mut RandomDelay, now: Duration) {
+    if state.target().is_initial_result_withheld() {
+        let pace = state.target().check().pace;
+        let last_failure = random_delay(pace.interval()) + pace.interval() * (u32::from(pace.fall()) - 1);
+        state.failure_deferred_until = now + last_failure.saturating_sub(UNKNOWN_INTERVAL);
+    }
+}
+
 /// The time between two probes of a target.
 fn probe_interval(state: &TargetState, now: Duration) -> Duration {
     let (pace, health) = (state.target().check().pace, state.target().current_health());
@@ -352,7 +364,7 @@ fn transition(
     now: Duration,
 ) -> Option<CheckTransition> {
     let verdict = state.streak.add(result.verdict, state.target().check().pace)?;
-    if verdict == Verdict::Critical && state.is_starting(now) && state.target().is_initial_result_withheld() {
+    if verdict == Verdict::Critical && state.is_failure_deferred(now) {
         return None;
     }
     let target = state.target();

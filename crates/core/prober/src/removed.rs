@@ -81,7 +81,13 @@ impl RemovedTargets {
 
     /// Gives a new target the failures of its predecessor. Returns the time until its first probe.
     pub(crate) fn resume(&mut self, state: &mut TargetState, now: Duration) -> Option<Duration> {
-        let matches = self.fingerprints(state.target()).map(|it| self.take(it));
+        let [names, request, instance] = self.fingerprints(state.target());
+        // Several instances of one process can have the same request, so its record stays until a success.
+        let matches = [
+            self.take(names),
+            self.records.get(&request).copied(),
+            self.take(instance),
+        ];
         let progress = matches
             .into_iter()
             .flatten()

@@ -31,6 +31,8 @@ pub(crate) struct TargetState {
     service: Arc<[CheckTarget]>,
     /// The index of the target in `service`.
     index: usize,
+    /// Until then, a probe whose initial result is withheld reports no failure.
+    pub(crate) failure_deferred_until: Duration,
     /// The end of the time that [`Self::allow_start`] has given.
     starts_until: Duration,
     pub(crate) stage: Stage,
@@ -100,6 +102,7 @@ impl TargetState {
         Self {
             service: Arc::clone(service),
             index,
+            failure_deferred_until: Duration::ZERO,
             starts_until: Duration::ZERO,
             stage: Stage::Idle,
             streak: Streak::default(),
@@ -133,6 +136,10 @@ impl TargetState {
 
     pub(crate) fn is_starting(&self, now: Duration) -> bool {
         now < self.starts_until
+    }
+
+    pub(crate) fn is_failure_deferred(&self, now: Duration) -> bool {
+        now < self.failure_deferred_until && self.target().is_initial_result_withheld()
     }
 
     /// Replaces the target with its newer version.

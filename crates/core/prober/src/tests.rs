@@ -175,6 +175,20 @@ async fn failures_follow_the_instance_id_and_the_request_within_a_team() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn all_new_instances_with_the_same_request_inherit_its_failures() {
+    let trusted = |id: &str| {
+        let target = Target::new(1, Refuse).named(["web", id, "alive"]);
+        target.initial(Verdict::Passing).health(Health::Passing)
+    };
+    let mut rig = Rig::start(&[trusted("old")]);
+    rig.wait_for_probes(1, 2).await;
+    rig.set_targets(&[trusted("first"), trusted("second")]);
+    rig.next_report().await;
+    rig.next_report().await;
+    assert_eq!(rig.probe_count(1), 4);
+}
+
+#[tokio::test(start_paused = true)]
 async fn success_ends_only_the_failures_of_its_own_request() {
     let trusted = |target: Target| target.initial(Verdict::Passing).health(Health::Passing);
     for (number, healthy, successor, failures) in [(2, "i-1", "i-1", 1), (1, "sibling", "new", 3)] {
@@ -294,13 +308,36 @@ async fn restart_after_a_failure_has_the_start_time_of_its_initial_result() {
     let mut rig = Rig::start(&[]);
     sleep(seconds(100)).await;
     rig.set_targets(&[starting(1), starting(2)]);
-    rig.expect_no_report_for(seconds(27)).await;
+    rig.expect_no_report_for(seconds(17)).await;
     rig.set_behavior(1, Accept);
     let (report, at) = rig.next_report().await;
-    assert!(report.verdict == Verdict::Passing && at <= seconds(129), "{at:?}");
+    assert!(report.verdict == Verdict::Passing && at <= seconds(119), "{at:?}");
     rig.set_targets(&[starting(2)]);
     let (report, at) = rig.next_report().await;
-    assert!(report.verdict == Verdict::Critical && at <= seconds(131), "{at:?}");
+    assert!(report.verdict == Verdict::Critical && at <= seconds(130), "{at:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn withheld_initial_results_fail_as_early_as_applied_initial_results() {
+    for health in [Health::Passing, Health::Unknown] {
+        let target = |number| {
+            Target::new(number, Refuse)
+                .fall(1)
+                .initial(Verdict::Passing)
+                .health(health)
+        };
+        let mut rig = Rig::start(&(1..=100).map(target).collect::<Vec<_>>());
+        let mut failed_at = std::collections::BTreeMap::new();
+        while failed_at.len() < 100 {
+            let (report, at) = rig.next_report().await;
+            failed_at.entry(report.key).or_insert(at);
+        }
+        let count_by = |time| failed_at.values().filter(|at| **at <= seconds(time)).count();
+        assert!(
+            (30..=70).contains(&count_by(5)) && count_by(10) == 100,
+            "{health}: {failed_at:?}"
+        );
+    }
 }
 
 #[tokio::test(start_paused = true)]
