@@ -8,6 +8,7 @@ mod contact;
 mod dns;
 mod half_close;
 mod handshakes;
+mod read_ahead;
 mod replay;
 mod send_queues;
 
@@ -38,6 +39,7 @@ pub use dns::DnsSockets;
 pub(crate) use dns::serve_dns_over_udp;
 pub(crate) use half_close::{HalfClose, LastRequest, Pauses};
 pub(crate) use handshakes::HANDSHAKES_MAX;
+pub(crate) use read_ahead::ReadAhead;
 pub(crate) use send_queues::{QueuedBody, SendQueues};
 
 /// The kernel closes a connection whose other end accepts no data for this time. HTTP/2 keepalive, which takes half as

@@ -33,6 +33,10 @@ const STREAM_LEN: usize = 4 << 10;
 /// The same for each later frame.
 pub(super) const FRAME_LEN: usize = 1 << 10;
 
+/// The memory of a stream that ends with unsent data. If the stream has waited for the window of its connection, the
+/// HTTP/2 library frees it only with the connection.
+pub(super) const CANCELLED_LEN: usize = 512;
+
 /// The pause between two searches of all connections, in which closed connections free their memory.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -67,6 +71,8 @@ pub(crate) struct QueuedData {
     bytes: Bytes,
     queue: Option<Arc<SendQueue>>,
     len: usize,
+    /// Headers need no flow-control window, and are sent without an advance of the buffer.
+    needs_window: bool,
 }
 
 // === impl SendQueues ===
@@ -82,6 +88,11 @@ impl SendQueues {
         });
         self.open().insert(queue.number, Arc::downgrade(&queue));
         queue
+    }
+
+    #[cfg(test)]
+    pub(super) fn len(&self) -> usize {
+        self.len.load(Ordering::Relaxed)
     }
 
     /// Evicts connections whenever the limit is exceeded. Never ends.
@@ -151,6 +162,7 @@ impl SendQueue {
 
 impl Drop for SendQueue {
     fn drop(&mut self) {
+        self.subtract(self.len.load(Ordering::Relaxed));
         self.all.open().remove(&self.number);
     }
 }
@@ -177,7 +189,9 @@ impl QueuedBody {
         }
         self.overhead += headers.values().map(HeaderValue::len).sum::<usize>();
         if let Some(value) = headers.values_mut().next() {
-            let counted = Bytes::from_owner(self.count(Bytes::copy_from_slice(value.as_bytes())));
+            let mut counted = self.count(Bytes::copy_from_slice(value.as_bytes()));
+            counted.needs_window = false;
+            let counted = Bytes::from_owner(counted);
             *value = HeaderValue::from_maybe_shared(counted).unwrap_or_else(|_| value.clone());
             // The table of the header compression would keep the value.
             value.set_sensitive(true);
@@ -195,7 +209,12 @@ impl QueuedBody {
         if let Some(queue) = &queue {
             queue.add(len);
         }
-        QueuedData { bytes, queue, len }
+        QueuedData {
+            bytes,
+            queue,
+            len,
+            needs_window: true,
+        }
     }
 }
 
@@ -251,6 +270,9 @@ impl Drop for QueuedData {
     fn drop(&mut self) {
         if let Some(queue) = &self.queue {
             queue.subtract(self.len);
+            if self.needs_window && self.bytes.has_remaining() {
+                queue.add(CANCELLED_LEN);
+            }
         }
     }
 }
@@ -291,10 +313,10 @@ mod tests {
             client.write_all(&frame).await.unwrap();
         }
         sleep(Duration::from_secs(1)).await;
-        assert!(all.len.load(Ordering::Relaxed) > 500 * STREAM_LEN);
+        assert!(all.len() > 500 * STREAM_LEN);
         let read = timeout(Duration::from_secs(1), copy(&mut client, &mut sink())).await;
         assert!(read.is_err(), "the connection stays open");
-        assert_eq!(all.len.load(Ordering::Relaxed), 0);
+        assert_eq!(all.len(), 0);
     }
 
     #[test]
@@ -326,6 +348,6 @@ mod tests {
         assert_eq!(evict(139), [false, false, true, true, false]);
         assert_eq!(evict(139), [false; 5], "evicted queues no longer count");
         drop(queues);
-        assert_eq!((all.len.load(Ordering::Relaxed), all.open().len()), (0, 0));
+        assert_eq!((all.len(), all.open().len()), (0, 0));
     }
 }

@@ -16,7 +16,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::{service::Routes, transport::server::Connected as _};
 
 use crate::listener::{
-    Backlog, Connection, Connections, HalfClose, Incoming, LastRequest, Pauses, QueuedBody, SendQueues,
+    Backlog, Connection, Connections, HalfClose, Incoming, LastRequest, Pauses, QueuedBody, ReadAhead, SendQueues,
 };
 
 /// The limit of connections from peers: a few per member, and some for nodes that want to join.
@@ -160,13 +160,14 @@ impl Server {
         let (last_request, pauses) = (LastRequest::default(), self.pauses.clone());
         let queue = self.queues.add(client.address().map(|address| address.ip()).into());
         let connection = HalfClose::new(connection, last_request.clone());
-        let (mut backlog, connection) = Backlog::observe(connection, Arc::clone(&queue));
+        let (backlog, connection) = Backlog::observe(connection, Arc::clone(&queue));
+        let read_ahead = ReadAhead::new(Arc::clone(&queue));
         let service = service_fn(|mut request: Request<body::Incoming>| {
             let begun = last_request.begin(&request, &pauses);
             request.extensions_mut().insert(client.clone());
             // A connection of HTTP/1.1 has one response at a time.
             let queue = (request.version() == Version::HTTP_2).then(|| Arc::clone(&queue));
-            let response = router.respond(request.map(axum::body::Body::new));
+            let response = router.respond(request.map(|body| read_ahead.body(body)));
             begun
                 .then(|()| response)
                 .map_ok(|response| QueuedBody::wrap(response, queue))
@@ -179,16 +180,10 @@ impl Server {
             serving.as_mut().graceful_shutdown();
             serving.await
         });
-        let mut served = pin!(served);
-        let served = std::future::poll_fn(|cx| {
-            let polled = served.as_mut().poll(cx);
-            backlog.update();
-            polled
-        });
         let served = tokio::select! {
             biased;
             () = queue.evicted() => return,
-            served = served => served,
+            served = backlog.serve(served, &read_ahead) => served,
         };
         if let Ok(Err(error)) = served {
             tracing::debug!(%error, "a connection has failed");

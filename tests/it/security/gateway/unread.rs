@@ -66,7 +66,7 @@ async fn address_that_reads_no_responses_loses_only_its_own_connections() {
 
 #[tokio::test]
 #[ignore = "long: routes"]
-async fn invalid_requests_close_a_connection_only_if_their_resets_stay_unread() {
+async fn invalid_requests_are_read_only_while_their_client_reads_the_resets() {
     let (fixture, socket) = (Fixture::open("").await, TcpSocket::new_v4().unwrap());
     socket.set_recv_buffer_size(64 << 10).unwrap();
     let mut stream = socket.connect(fixture.member().addresses().client).await.unwrap();
@@ -90,14 +90,15 @@ async fn invalid_requests_close_a_connection_only_if_their_resets_stay_unread() 
             .collect();
         [invalid, request(b"\x82\x86\x84")].concat()
     };
-    // More resets than the limit has room for, of 13 bytes each.
+    // Each reset has 13 bytes.
     for _ in 0..300 {
         stream.write_all(&round()).await.unwrap();
         stream.read_exact(&mut vec![0; 13_000]).await.unwrap();
     }
+    // More than the buffers of both sockets hold. The keepalive closes a connection that is not read.
     for _ in 0..2_500 {
         if stream.write_all(&round()).await.is_err() {
-            assert!(fixture.member().log().contains("closing the fullest connections"));
+            assert!(!fixture.member().log().contains("closing the fullest connections"));
             return;
         }
     }
