@@ -10,6 +10,10 @@ use crate::{
     format::{ObjectV1, request_digest},
 };
 
+/// The failed probes of an instance that get records. One record keeps the traffic away, and records for all probes
+/// would make a batch several times as costly for every member.
+const RECORDED_PROBES_MAX: usize = 2;
+
 impl State {
     /// Whether a probe of a new registration has something in common with a failed probe.
     pub(crate) fn has_failed_probe(&self, key: &InstanceKey, spec: &InstanceSpec, check: &Check) -> bool {
@@ -100,7 +104,7 @@ impl State {
                 let [_, name, request] = subjects.each_ref().map(|it| self.failed_probes.contains(it));
                 (!is_withheld || has_one_probe || name || request).then_some(subjects)
             });
-        failed.flatten()
+        failed.take(RECORDED_PROBES_MAX).flatten()
     }
 
     /// Returns false if the feature level has no records, or the subject has a record already.

@@ -278,6 +278,23 @@ fn healthy_probe_neither_shares_nor_ends_the_failure_of_another_probe() {
 }
 
 #[test]
+fn only_the_first_two_failed_probes_of_an_instance_get_records() {
+    let mut node = Node::at_level(FeatureLevel::FAILED_PROBES);
+    let checks = ["x", "y", "z"].map(|name| {
+        let service = Some(name.parse().expect("valid"));
+        check(name, Probe::Grpc(quorate_model::GrpcProbe { service, tls: None }))
+    });
+    let name = |id| format!("/{}/{id}", key("a").service);
+    declare(&mut node, &name("a"), 80, &checks);
+    for check in ["x", "y", "z"] {
+        vote(&mut node, "a", check, Verdict::Critical);
+    }
+    let withheld = [Health::Unknown, Health::Unknown, Health::Passing];
+    assert_eq!(declare(&mut node, &name("b"), 80, &checks), withheld);
+    assert_eq!(declare(&mut node, &name("a"), 80, &checks), [Health::Unknown; 3]);
+}
+
+#[test]
 fn team_consists_of_the_roles_with_a_matching_pattern() {
     let names = ["a", "aa", "ab", "a-b", "abc", "b"];
     let parts: Vec<String> = names

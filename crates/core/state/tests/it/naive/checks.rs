@@ -80,7 +80,8 @@ impl Naive {
         }
         for subject in old.iter().chain(&new).flat_map(|(subjects, _)| subjects) {
             let has = |probes: &[([Vec<u8>; 3], Health)], health| {
-                probes.iter().any(|it| it.1 == health && it.0.contains(subject))
+                let mut recorded = probes.iter().filter(|it| it.1 == health).take(2);
+                recorded.any(|it| it.0.contains(subject))
             };
             let has_passed = new
                 .iter()
