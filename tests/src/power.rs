@@ -53,6 +53,11 @@ impl PowerDisk {
     /// Mounts the file system again in the state after the power cut. No process may use it.
     pub fn power_on(&self) {
         run(Command::new("umount").arg(self.path())).expect("no process uses the disk");
+        // A mount namespace that another process has created keeps the old file system, which `mount` would reuse for
+        // the same file.
+        let copy = self.image().with_extension("copy");
+        run(Command::new("cp").arg("--sparse=always").arg(self.image()).arg(&copy)).expect("the image is copied");
+        fs::rename(copy, self.image()).expect("the copy replaces the image");
         self.mount().expect("the journal is replayed");
     }
 
