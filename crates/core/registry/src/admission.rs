@@ -1,5 +1,7 @@
 //! Admission of writes: limits on writes in flight, and checks before a command is proposed.
 
+mod cost;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -8,8 +10,10 @@ use quorate_state::{Authorization, Command, Rejection, Verbs};
 
 use crate::{Admission, CallerKey, Error, FairQueue, Limits, Trust, deadline::Deadline};
 
-/// Commands of batches that are shorter do not count against the byte limit of batches.
-const LONG_COMMAND_LEN_MIN: usize = 8 << 10;
+pub(crate) use cost::batch_items;
+
+/// Commands in flight that examine a prefix or a namespace. Each takes up to some ten milliseconds.
+const SCANS_MAX: usize = 4;
 
 /// Transactions of the Consul API in flight that write and read. Each outcome may have 2 MiB, and those of all forwarded
 /// commands have to fit into one message.
@@ -23,6 +27,7 @@ pub(crate) struct Gate {
     /// Bytes of commands of batches in flight.
     batches: Arc<FairQueue>,
     rollbacks: Arc<FairQueue>,
+    scans: Arc<FairQueue>,
     reading_writes: Arc<FairQueue>,
 }
 
@@ -46,6 +51,7 @@ impl Gate {
             )),
             batches: in_turn(limits.batches_in_flight_len_max),
             rollbacks: in_turn(1),
+            scans: in_turn(SCANS_MAX),
             reading_writes: in_turn(READING_WRITES_MAX),
         }
     }
@@ -58,24 +64,24 @@ impl Gate {
         Ok(Permit { _admission: admission })
     }
 
-    /// Waits until a command of a batch or a transaction may be proposed. The bytes of batches in flight are limited, because every
-    /// write waits for all earlier log entries.
+    /// Waits until a command of a batch or a transaction may be proposed. The bytes and the items of batches in flight
+    /// are limited, because every write waits for all earlier log entries.
     pub(crate) async fn enter_batch(
         &self,
         caller: CallerKey,
         command: &Bytes,
+        items: usize,
         deadline: &Deadline,
     ) -> Result<Option<Admission>, Error> {
-        if command.len() < LONG_COMMAND_LEN_MIN {
+        let Some(len) = cost::batch_len(command.len(), items) else {
             return Ok(None);
-        }
-        let entering = self.batches.enter(caller, command.len());
-        Ok(Some(deadline.wait_for(entering).await?))
+        };
+        Ok(Some(deadline.wait_for(self.batches.enter(caller, len)).await?))
     }
 
     /// Waits until no other rollback of a prefix is in flight, if the command is one. A short one can examine 200,000 keys,
     /// and a series of them would delay all later entries. The same holds for a deletion of a tree through the Consul API.
-    /// Also limits the commands with long outcomes.
+    /// Also limits other scans, and the commands with long outcomes.
     pub(crate) async fn enter_costly(
         &self,
         caller: CallerKey,
@@ -87,6 +93,8 @@ impl Gate {
             &self.rollbacks
         } else if command.verbs().is_some_and(Verbs::returns_values) {
             &self.reading_writes
+        } else if cost::scans(command) {
+            &self.scans
         } else {
             return Ok(None);
         };

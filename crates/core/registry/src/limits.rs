@@ -12,8 +12,8 @@ pub struct Limits {
     /// Writes in flight of one caller while others write as well. Every write waits for all earlier log entries, and
     /// 128 of them use most of the capacity of a cluster.
     pub caller_writes_busy_max: usize,
-    /// Bytes of long commands of batches in flight: eight log entries. More do not commit faster, and delay all other
-    /// writes.
+    /// Bytes of long commands of batches in flight: eight log entries, or 2,048 items. More do not commit faster, and
+    /// delay all other writes.
     pub batches_in_flight_len_max: usize,
     /// The time for which a write waits for its admission: longer than a full load of writes takes. Clients that are
     /// rejected earlier only retry, which causes more work.

@@ -5,7 +5,7 @@ use std::{pin::pin, time::Duration};
 use futures::FutureExt as _;
 use quorate_model::{
     Endpoints, InstanceKey, InstanceSpec, NamespaceName, Revision, SpecParts, Takeover,
-    keys::{KeyPrefix, Transaction},
+    keys::{KeyName, KeyPrefix, Transaction},
 };
 use quorate_state::{KeyWrite, Mutation};
 
@@ -38,6 +38,15 @@ fn register(id: usize) -> Command {
         lifetime: quorate_model::Lifetime::Persistent,
         registered_at_ms: 0,
     })
+}
+
+fn write_keys(transaction: Transaction) -> Command {
+    Command::WriteKeys(Box::new(KeyWrite {
+        transaction: transaction.into_parts(),
+        key: None,
+        step: None,
+        written_at_ms: 0,
+    }))
 }
 
 #[tokio::test(start_paused = true)]
@@ -112,25 +121,48 @@ async fn short_command_passes_while_long_ones_of_batches_wait() {
     });
     let limit = deadline(LONG);
     let (long, short) = (Bytes::from(vec![0; 64 << 10]), Bytes::from(vec![0; 4 << 10]));
-    let first = gate.enter_batch(CALLER, &long, &limit).await.unwrap();
-    let mut second = pin!(gate.enter_batch(CALLER, &long, &limit));
+    let first = gate.enter_batch(CALLER, &long, 1, &limit).await.unwrap();
+    let mut second = pin!(gate.enter_batch(CALLER, &long, 1, &limit));
     assert!(second.as_mut().now_or_never().is_none());
-    let passed = gate.enter_batch(CALLER, &short, &limit).now_or_never();
+    let passed = gate.enter_batch(CALLER, &short, 8, &limit).now_or_never();
     assert!(passed.expect("it must not wait").unwrap().is_none());
     drop(first);
     assert!(second.await.unwrap().is_some());
 }
 
 #[tokio::test(start_paused = true)]
+async fn short_items_count_as_whole_registrations() {
+    let (gate, limit) = (Gate::new(Limits::default()), deadline(LONG));
+    for (items, count) in [(1_000, 2), (100, 20), (20, 102)] {
+        let command = Bytes::from(vec![0; 8 * items]);
+        let attempts = (0..1_000).filter_map(|_| gate.enter_batch(CALLER, &command, items, &limit).now_or_never());
+        let permits: Vec<_> = attempts.collect();
+        assert_eq!(permits.len(), count, "{items} items");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn deletions_of_prefixes_are_admitted_few_at_a_time() {
+    let (gate, limit) = (Gate::new(Limits::default()), deadline(LONG));
+    let transaction = || Transaction::new(NamespaceName::default());
+    let name: KeyName = "a".parse().unwrap();
+    for (transaction, count) in [
+        (transaction().delete(KeyPrefix::default()), SCANS_MAX),
+        (transaction().purge(KeyPrefix::default()), SCANS_MAX),
+        (transaction().delete(name), 9),
+    ] {
+        let command = write_keys(transaction);
+        let attempts = (0..9).filter_map(|_| gate.enter_costly(CALLER, &command, &limit).now_or_never());
+        let permits: Vec<_> = attempts.collect();
+        assert_eq!(permits.len(), count, "{command:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn rollbacks_of_prefixes_are_admitted_one_at_a_time() {
     let (gate, limit) = (Gate::new(Limits::default()), deadline(LONG));
     let transaction = Transaction::new(NamespaceName::default()).rollback(KeyPrefix::default(), Revision::new(1));
-    let rollback = Command::WriteKeys(Box::new(KeyWrite {
-        transaction: transaction.into_parts(),
-        key: None,
-        step: None,
-        written_at_ms: 0,
-    }));
+    let rollback = write_keys(transaction);
     let first = gate.enter_costly(CALLER, &rollback, &limit).await.unwrap();
     let mut second = pin!(gate.enter_costly(CALLER, &rollback, &limit));
     assert!(second.as_mut().now_or_never().is_none());

@@ -134,12 +134,12 @@ impl<Q: ConsensusApi, A: AuthorizeItems> BatchContext<'_, Q, A> {
     async fn propose(&self, mut items: Entry, mut access: Authorization) -> EntryResult {
         let mut refused = BatchOutcomes::new();
         loop {
-            let positions = items.iter().map(|(position, _)| *position).collect();
+            let positions: Vec<_> = items.iter().map(|(position, _)| *position).collect();
             let key = self.request_key;
             // Only the bytes stay during the wait, so that the next request reuses the memory of the items.
             let command = self.gate.encode(&Command::Batch { key, items }, access);
             let mut applied = match command.clone() {
-                Ok(command) => self.propose_command(command).await,
+                Ok(command) => self.propose_command(command, positions.len()).await,
                 Err(error) => Err(error),
             };
             if matches!(&applied, Ok(applied) if applied.outcome == ACCESS_NARROWED)
@@ -162,8 +162,11 @@ impl<Q: ConsensusApi, A: AuthorizeItems> BatchContext<'_, Q, A> {
         }
     }
 
-    async fn propose_command(&self, command: Bytes) -> Result<Applied, Error> {
-        let _permit = self.gate.enter_batch(self.caller, &command, self.deadline).await?;
+    async fn propose_command(&self, command: Bytes, items: usize) -> Result<Applied, Error> {
+        let _permit = self
+            .gate
+            .enter_batch(self.caller, &command, items, self.deadline)
+            .await?;
         let retry = self.request_key.map_or(Retry::NotIdempotent, |_| Retry::Idempotent);
         self.route.propose(command, retry, self.deadline).await
     }

@@ -263,7 +263,7 @@ async fn batch_is_not_started_while_others_use_the_whole_limit() {
     let gate = Gate::new(Limits::default());
     let limit = deadline(Duration::from_secs(1));
     let others = Bytes::from(vec![0; Limits::default().batches_in_flight_len_max]);
-    let _permit = gate.enter_batch(CallerKey::Unknown, &others, &limit).await.unwrap();
+    let _permit = gate.enter_batch(CallerKey::Unknown, &others, 1, &limit).await.unwrap();
     let BatchRun { outcomes, .. } = run_with(&gate, &script, two_waves(), None).await;
     assert!(
         outcomes

@@ -16,7 +16,7 @@ use quorate_state::{
 use crate::{
     CallerRegistry, Error, Registered, Updated, WithHeader,
     access::{Needs, target_of},
-    admission::check_certificates,
+    admission::{batch_items, check_certificates},
     deadline::Deadline,
     registry::Shared,
     route::Retry,
@@ -247,10 +247,9 @@ impl CallerRegistry {
         let encoded = gate.encode(command, access)?;
         let _turn = gate.enter_costly(self.caller_key(), command, deadline).await?;
         let _permit = gate.enter(self.caller_key(), 1, deadline).await?;
-        let _bytes = if command.is_transaction() {
-            gate.enter_batch(self.caller_key(), &encoded, deadline).await?
-        } else {
-            None
+        let _bytes = match batch_items(command) {
+            Some(items) => gate.enter_batch(self.caller_key(), &encoded, items, deadline).await?,
+            None => None,
         };
         let target = || vec![target_of(command)];
         let audit = audit.begin(&self.caller, clock.wall_ms(), target, deadline).await?;
