@@ -226,12 +226,19 @@ async fn copied_data_directory_is_rejected_whichever_process_starts_first() {
     let cluster = Cluster::start(3).await;
     let (original, other) = (cluster.member(2), cluster.member(3));
     other.terminate().await;
-    let copy = |from: &Member, to: &Member| {
-        fs::remove_dir_all(to.data()).unwrap();
-        let copied = Command::new("cp").arg("-a").args([from.data(), to.data()]).status();
-        assert!(copied.unwrap().success());
-    };
-    copy(original, other);
+    fs::remove_dir_all(other.data()).unwrap();
+    // A running member renames files, which makes `cp` fail.
+    original.pause_and_wait().await;
+    let directories = [original.data(), other.data()];
+    assert!(
+        Command::new("cp")
+            .arg("-a")
+            .args(directories)
+            .status()
+            .unwrap()
+            .success()
+    );
+    original.resume();
     other.start();
     assert_eq!(other.wait_for_exit().await, Some(1));
     let own = other.addresses().peer.to_string();

@@ -1,12 +1,13 @@
 //! A service with many instances is restarted one by one while clients call it: no call fails.
 //!
-//! Each instance drains, waits until the drain is propagated, finishes its calls, and is then stopped at once: a later
-//! call would fail.
+//! Each instance drains, waits until the drain is propagated, finishes the calls that began earlier, and is then
+//! stopped at once: a later call would fail.
 
 use std::{
+    collections::BTreeSet,
     sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
+        Arc, Mutex, MutexGuard, OnceLock,
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -37,8 +38,16 @@ const CALLS_BETWEEN: u64 = 20;
 #[derive(Debug, Default)]
 struct CallCounts {
     served: AtomicU64,
-    /// Calls that reached an instance after its drain was propagated.
+    /// Calls to an instance that began after its drain was propagated. Earlier calls may still be on their way.
     late: AtomicU64,
+    numbers: Mutex<CallNumbers>,
+}
+
+/// Numbers the calls in the order in which they begin.
+#[derive(Debug, Default)]
+struct CallNumbers {
+    next: u64,
+    in_flight: BTreeSet<u64>,
 }
 
 /// The called service of one instance.
@@ -46,8 +55,8 @@ struct CallCounts {
 struct CalledService {
     counts: Arc<CallCounts>,
     served: Arc<AtomicU64>,
-    in_flight: Arc<AtomicUsize>,
-    is_drained: Arc<AtomicBool>,
+    /// The number of the first call that began after the drain was propagated.
+    drained_from: Arc<OnceLock<u64>>,
 }
 
 /// A registered instance, with a server on a port of its own.
@@ -72,20 +81,35 @@ struct CallResults {
     failures: Vec<Status>,
 }
 
+// === impl CallCounts ===
+
+impl CallCounts {
+    fn numbers(&self) -> MutexGuard<'_, CallNumbers> {
+        self.numbers.lock().expect("no task has panicked")
+    }
+
+    fn begin_call(&self) -> u64 {
+        let mut numbers = self.numbers();
+        let number = numbers.next;
+        numbers.next += 1;
+        numbers.in_flight.insert(number);
+        number
+    }
+}
+
 // === impl CalledService ===
 
 #[tonic::async_trait]
 impl Health for CalledService {
-    async fn check(&self, _: Request<HealthCheckRequest>) -> Result<Response<HealthCheckResponse>, Status> {
-        self.in_flight.fetch_add(1, Ordering::SeqCst);
-        if self.is_drained.load(Ordering::SeqCst) {
+    async fn check(&self, request: Request<HealthCheckRequest>) -> Result<Response<HealthCheckResponse>, Status> {
+        let number: u64 = request.get_ref().service.parse().expect("each call has a number");
+        if self.drained_from.get().is_some_and(|first| number >= *first) {
             self.counts.late.fetch_add(1, Ordering::SeqCst);
         }
         // Other tasks run in the middle of each call.
         tokio::task::yield_now().await;
         self.counts.served.fetch_add(1, Ordering::Relaxed);
         self.served.fetch_add(1, Ordering::Relaxed);
-        self.in_flight.fetch_sub(1, Ordering::SeqCst);
         Ok(Response::new(HealthCheckResponse::default()))
     }
 
@@ -151,9 +175,15 @@ impl Instance {
             .expect("the instance drains");
         let propagation = drained.value.propagation.expect("the response reports the propagation");
         assert_eq!(propagation.laggards, [], "{}", self.name);
-        self.called_service.is_drained.store(true, Ordering::SeqCst);
+        let CalledService {
+            counts, drained_from, ..
+        } = &self.called_service;
+        let first_late = {
+            let numbers = counts.numbers();
+            *drained_from.get_or_init(|| numbers.next)
+        };
         eventually(SETTLED_WITHIN, "the calls in flight have ended", async || {
-            let in_flight = self.called_service.in_flight.load(Ordering::SeqCst);
+            let in_flight = counts.numbers().in_flight.range(..first_late).count();
             ensure(in_flight == 0, in_flight.to_string())
         })
         .await;
@@ -167,12 +197,12 @@ impl Instance {
 
 impl Callers {
     /// Starts to call over these channels, at this total rate.
-    fn start(channels: &[ServiceChannel], calls_per_second: u32) -> Self {
+    fn start(channels: &[ServiceChannel], counts: &Arc<CallCounts>, calls_per_second: u32) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let mut tasks = JoinSet::new();
         for channel in channels.iter().cycle().take(CALLERS as usize) {
             let every = Duration::from_secs(1) * CALLERS / calls_per_second;
-            tasks.spawn(call(channel.clone(), every, Arc::clone(&stop)));
+            tasks.spawn(call(channel.clone(), Arc::clone(counts), every, Arc::clone(&stop)));
         }
         Self { stop, tasks }
     }
@@ -188,7 +218,7 @@ impl Callers {
     }
 }
 
-async fn call(channel: ServiceChannel, every: Duration, stop: Arc<AtomicBool>) -> CallResults {
+async fn call(channel: ServiceChannel, counts: Arc<CallCounts>, every: Duration, stop: Arc<AtomicBool>) -> CallResults {
     let mut client = HealthClient::new(channel);
     let mut results = CallResults::default();
     let mut ticks = interval(every);
@@ -196,9 +226,12 @@ async fn call(channel: ServiceChannel, every: Duration, stop: Arc<AtomicBool>) -
     while !stop.load(Ordering::SeqCst) {
         ticks.tick().await;
         results.calls += 1;
-        if let Err(status) = client.check(HealthCheckRequest::default()).await {
+        let number = counts.begin_call();
+        let service = number.to_string();
+        if let Err(status) = client.check(HealthCheckRequest { service }).await {
             results.failures.push(status);
         }
+        counts.numbers().in_flight.remove(&number);
     }
     results
 }
@@ -221,7 +254,7 @@ async fn roll(instances: usize, calls_per_second: u32) {
         channel.cache().ready().await.expect("the cache has a state");
     }
     let began = Instant::now();
-    let callers = Callers::start(&channels, calls_per_second);
+    let callers = Callers::start(&channels, &counts, calls_per_second);
     let before = counts.served.load(Ordering::Relaxed);
     for instance in std::mem::take(&mut running) {
         let name = instance.name.clone();
