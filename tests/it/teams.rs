@@ -8,6 +8,7 @@
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod connection;
+mod costly_writes;
 mod discovery;
 mod floods;
 mod lapses;

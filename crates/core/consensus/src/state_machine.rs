@@ -141,6 +141,7 @@ impl StateMachine {
             );
         }
         self.observe_cluster_change(&entry, stepped_from_ms);
+        let started = Instant::now();
         let outcome = match entry.payload.content {
             EntryPayload::Normal(command) => {
                 Some(self.apply_command(at, &entry.log_id.leader_id, &command, stepped_from_ms)?)
@@ -158,7 +159,11 @@ impl StateMachine {
         self.last_applied = Some(entry.log_id);
         self.log_clock.applied(&entry.log_id.leader_id, self.state.log_time());
         let revision = self.state.revision();
-        Ok(outcome.map(|outcome| Applied { revision, outcome }))
+        Ok(outcome.map(|outcome| Applied {
+            revision,
+            outcome,
+            apply_time: started.elapsed(),
+        }))
     }
 
     /// The revision that the entry at `index` gets.

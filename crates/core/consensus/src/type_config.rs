@@ -1,6 +1,6 @@
 //! The type configuration of openraft, with short names for the derived types.
 
-use std::fmt;
+use std::{fmt, time::Duration};
 
 use bytes::Bytes;
 use openraft::{EntryPayload, alias, entry::RaftPayload, impls};
@@ -35,6 +35,8 @@ pub struct Applied {
     pub revision: Revision,
     /// Outcome of the command.
     pub outcome: Outcome,
+    /// The time that the leader needed to apply it. Zero if the leader is too old to report it.
+    pub apply_time: Duration,
 }
 
 /// Data of a member in the membership, besides its id.

@@ -1,34 +1,27 @@
 //! Admission of writes: limits on writes in flight, and checks before a command is proposed.
 
+mod budget;
+mod corrections;
 mod cost;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_model::{InstanceSpec, envelope::EncodeError, keys::limits::TRANSACTION_LEN_MAX};
-use quorate_state::{Authorization, Command, Rejection, Verbs};
+use quorate_state::{Authorization, Command, Rejection};
 
 use crate::{Admission, CallerKey, Error, FairQueue, Limits, Trust, deadline::Deadline};
 
-pub(crate) use cost::batch_items;
+use budget::Budget;
+pub(crate) use budget::Reservation;
+pub(crate) use cost::Cost;
 
-/// Commands in flight that examine a prefix or a namespace. Each takes up to some ten milliseconds.
-const SCANS_MAX: usize = 4;
-
-/// Transactions of the Consul API in flight that write and read. Each outcome may have 2 MiB, and those of all forwarded
-/// commands have to fit into one message.
-const READING_WRITES_MAX: usize = 2;
-
-/// Limits the writes in flight.
+/// Limits the number and the cost of the writes in flight.
 #[derive(Debug, Clone)]
 pub(crate) struct Gate {
     limits: Limits,
     writes: Arc<FairQueue>,
-    /// Bytes of commands of batches in flight.
-    batches: Arc<FairQueue>,
-    rollbacks: Arc<FairQueue>,
-    scans: Arc<FairQueue>,
-    reading_writes: Arc<FairQueue>,
+    budget: Budget,
 }
 
 /// Permission for a write to have log entries in flight, until it is dropped.
@@ -42,17 +35,13 @@ pub(crate) struct Permit {
 
 impl Gate {
     pub(crate) fn new(limits: Limits) -> Self {
-        let in_turn = |capacity| Arc::new(FairQueue::new(capacity, capacity));
         Self {
             limits,
             writes: Arc::new(FairQueue::new(
                 limits.writes_in_flight_max,
                 limits.caller_writes_busy_max,
             )),
-            batches: in_turn(limits.batches_in_flight_len_max),
-            rollbacks: in_turn(1),
-            scans: in_turn(SCANS_MAX),
-            reading_writes: in_turn(READING_WRITES_MAX),
+            budget: Budget::new(),
         }
     }
 
@@ -64,41 +53,30 @@ impl Gate {
         Ok(Permit { _admission: admission })
     }
 
-    /// Waits until a command of a batch or a transaction may be proposed. The bytes and the items of batches in flight
-    /// are limited, because every write waits for all earlier log entries.
-    pub(crate) async fn enter_batch(
+    /// Waits until a command with this cost may be proposed.
+    pub(crate) async fn reserve(
         &self,
         caller: CallerKey,
-        command: &Bytes,
-        items: usize,
+        cost: Cost,
         deadline: &Deadline,
-    ) -> Result<Option<Admission>, Error> {
-        let Some(len) = cost::batch_len(command.len(), items) else {
-            return Ok(None);
-        };
-        Ok(Some(deadline.wait_for(self.batches.enter(caller, len)).await?))
+    ) -> Result<Arc<Reservation>, Error> {
+        Ok(Arc::new(deadline.wait_for(self.budget.reserve(caller, cost)).await?))
     }
 
-    /// Waits until no other rollback of a prefix is in flight, if the command is one. A short one can examine 200,000 keys,
-    /// and a series of them would delay all later entries. The same holds for a deletion of a tree through the Consul API.
-    /// Also limits other scans, and the commands with long outcomes.
-    pub(crate) async fn enter_costly(
+    /// Admits a write that consists of one command. A heavy command needs no permit: few are in flight, and a backlog
+    /// would keep the permits from light commands.
+    pub(crate) async fn admit(
         &self,
         caller: CallerKey,
-        command: &Command,
+        cost: Cost,
         deadline: &Deadline,
-    ) -> Result<Option<Admission>, Error> {
-        let rolls_back = matches!(command, Command::WriteKeys(write) if write.transaction.rolls_prefix_back());
-        let turns = if rolls_back || command.verbs().is_some_and(Verbs::deletes_tree) {
-            &self.rollbacks
-        } else if command.verbs().is_some_and(Verbs::returns_values) {
-            &self.reading_writes
-        } else if cost::scans(command) {
-            &self.scans
+    ) -> Result<(Option<Permit>, Arc<Reservation>), Error> {
+        let permit = if self.budget.is_light(caller, cost) {
+            Some(self.enter(caller, 1, deadline).await?)
         } else {
-            return Ok(None);
+            None
         };
-        Ok(Some(deadline.wait_for(turns.enter(caller, 1)).await?))
+        Ok((permit, self.reserve(caller, cost, deadline).await?))
     }
 
     /// The maximum length of a command, in bytes.

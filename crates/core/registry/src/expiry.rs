@@ -56,7 +56,7 @@ fn is_due<Q: ConsensusApi>(own_id: MemberId, consensus: &Q) -> bool {
 /// applied.
 async fn propose<Q: ConsensusApi>(own_id: MemberId, consensus: &Q, command: Bytes) -> bool {
     match consensus.propose(own_id, command, PROPOSE_TIMEOUT).await {
-        Ok(Applied { revision, outcome }) => {
+        Ok(Applied { revision, outcome, .. }) => {
             let applied = matches!(outcome, Outcome::TimePassed { count: 1.. });
             if applied {
                 tracing::info!(%revision, ?outcome, "processed due expirations");

@@ -12,9 +12,6 @@ pub struct Limits {
     /// Writes in flight of one caller while others write as well. Every write waits for all earlier log entries, and
     /// 128 of them use most of the capacity of a cluster.
     pub caller_writes_busy_max: usize,
-    /// Bytes of long commands of batches in flight: eight log entries, or 2,048 items. More do not commit faster, and
-    /// delay all other writes.
-    pub batches_in_flight_len_max: usize,
     /// The time for which a write waits for its admission: longer than a full load of writes takes. Clients that are
     /// rejected earlier only retry, which causes more work.
     pub write_wait: Duration,
@@ -42,7 +39,6 @@ impl Default for Limits {
         Self {
             writes_in_flight_max: 8_192,
             caller_writes_busy_max: 128,
-            batches_in_flight_len_max: 8 * limits::LOG_ENTRY_LEN_MAX,
             write_wait: Duration::from_secs(2),
             overload_retry_after: Duration::from_millis(100),
             command_len_max: limits::LOG_ENTRY_LEN_MAX,

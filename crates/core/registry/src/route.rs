@@ -6,13 +6,16 @@
 
 mod proposer;
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use quorate_consensus::{Applied, ProposeError};
 use quorate_model::MemberId;
 use quorate_state::{Limit, Outcome, Rejection};
 
 use crate::{
-    Error, Tasks, backoff::LEADER_RETRY, consensus_api::ConsensusApi, deadline::Deadline, isolation::reachable_leader,
+    Error, Tasks, admission::Reservation, backoff::LEADER_RETRY, consensus_api::ConsensusApi, deadline::Deadline,
+    isolation::reachable_leader,
 };
 use proposer::Proposer;
 
@@ -23,6 +26,14 @@ pub(crate) enum Retry {
     Idempotent,
     /// It cannot: it could take effect twice.
     NotIdempotent,
+}
+
+/// An encoded command on its way to the leader.
+#[derive(Debug, Clone)]
+pub(crate) struct Submission {
+    pub(crate) command: Bytes,
+    /// Lasts until the leader responds, even if the writer gives up. The commands of members need none.
+    reservation: Option<Arc<Reservation>>,
 }
 
 /// Sends commands to the leader.
@@ -46,6 +57,25 @@ enum AttemptError {
     Final(Error),
 }
 
+// === impl Submission ===
+
+impl Submission {
+    /// The command of a caller.
+    pub(crate) fn reserved(command: Bytes, reservation: Arc<Reservation>) -> Self {
+        let reservation = Some(reservation);
+        Self { command, reservation }
+    }
+}
+
+impl From<Bytes> for Submission {
+    fn from(command: Bytes) -> Self {
+        Self {
+            command,
+            reservation: None,
+        }
+    }
+}
+
 // === impl Route ===
 
 impl<Q: ConsensusApi> Route<Q> {
@@ -63,14 +93,19 @@ impl<Q: ConsensusApi> Route<Q> {
         Self { consensus, proposer }
     }
 
-    /// Proposes `command` on the leader. Another member forwards it at most once.
-    pub(crate) async fn propose(&self, command: Bytes, retry: Retry, deadline: &Deadline) -> Result<Applied, Error> {
+    /// Proposes a command on the leader. Another member forwards it at most once.
+    pub(crate) async fn propose(
+        &self,
+        submission: Submission,
+        retry: Retry,
+        deadline: &Deadline,
+    ) -> Result<Applied, Error> {
         let mut backoff = LEADER_RETRY;
         let mut hint = None;
         // The error of an attempt that may have appended the command.
         let mut unknown_outcome = None;
         loop {
-            let result = self.attempt(hint, command.clone(), retry, deadline).await;
+            let result = self.attempt(hint, submission.clone(), retry, deadline).await;
             match result {
                 Ok(applied) => match unknown_outcome {
                     Some(problem) if !is_conclusive(&applied.outcome) => return Err(outcome_unknown(problem)),
@@ -90,7 +125,7 @@ impl<Q: ConsensusApi> Route<Q> {
     async fn attempt(
         &self,
         hint: Option<MemberId>,
-        command: Bytes,
+        submission: Submission,
         retry: Retry,
         deadline: &Deadline,
     ) -> Result<Applied, AttemptError> {
@@ -103,11 +138,11 @@ impl<Q: ConsensusApi> Route<Q> {
             }
         };
         let proposed = if let Some(proposer) = &self.proposer {
-            proposer.propose(leader, command, time_left, replaced).await
+            proposer.propose(leader, submission, time_left, replaced).await
         } else {
             tokio::select! {
                 biased;
-                proposed = self.consensus.propose(leader, command, time_left) => proposed,
+                proposed = self.consensus.propose(leader, submission.command, time_left) => proposed,
                 () = replaced => Err(proposer::replaced_error(leader)),
             }
         };

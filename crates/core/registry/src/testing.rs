@@ -73,6 +73,7 @@ pub(crate) fn applied(revision: u64) -> Applied {
     Applied {
         revision: Revision::new(revision),
         outcome: Outcome::Bootstrapped,
+        apply_time: Duration::ZERO,
     }
 }
 

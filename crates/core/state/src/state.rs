@@ -1,5 +1,6 @@
 //! The replicated state, and how log entries change it.
 
+mod apply_time;
 mod claims;
 mod creators;
 mod failed_probes;

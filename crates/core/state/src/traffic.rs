@@ -10,7 +10,7 @@ use quorate_model::{
     traffic::{Impairment, NodeHealth, Scale, Traffic},
 };
 
-pub(crate) use self::stated::{NODES, node};
+pub(crate) use self::stated::{NODES, may_state_weights, node};
 use crate::catalog::Catalog;
 
 /// The nodes and services that affect the traffic of their instances.
@@ -122,6 +122,12 @@ impl TrafficIndex {
                 placements.extend(new);
             }
         }
+    }
+
+    /// Counts up to `max` instances on a node. `None` until [`Self::instances_on`] has built the index.
+    pub(crate) fn count_on(&self, node: &InstanceId, max: usize) -> Option<usize> {
+        let following = self.placements.0.as_ref()?.range((node.clone(), None)..);
+        Some(following.take_while(|(id, _)| id == node).take(max).count())
     }
 
     /// The instances on a node.

@@ -436,6 +436,9 @@ pub mod proposed {
         /// The revision of the log entry.
         #[prost(uint64, tag = "2")]
         pub revision: u64,
+        /// The microseconds that the leader needed to apply the entry. 0 before version 0.4.0.
+        #[prost(uint32, tag = "3")]
+        pub apply_time_us: u32,
     }
     /// The result.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]

@@ -317,6 +317,7 @@ fn propose_result(proposed: pb::Proposed) -> Result<Applied, ProposeError> {
             Ok(Applied {
                 revision: Revision::new(applied.revision),
                 outcome,
+                apply_time: Duration::from_micros(applied.apply_time_us.into()),
             })
         }
         Result::NotLeader(hint) => Err(ProposeError::NotLeader(leader_hint(&hint))),
@@ -473,7 +474,11 @@ mod tests {
         let outcomes = [Outcome::Bootstrapped, Outcome::MemberAllocated(MemberId::FIRST)];
         let applied = (any::<u64>(), proptest::sample::select(outcomes.to_vec())).prop_map(|(revision, outcome)| {
             let outcome = outcome.encode().unwrap();
-            let result = Some(Result::Applied(Applied { outcome, revision }));
+            let result = Some(Result::Applied(Applied {
+                outcome,
+                revision,
+                apply_time_us: 20,
+            }));
             pb::Proposed { result }.encode_to_vec()
         });
         Fuzz::new("propose_result", applied).decodes(|bytes| {

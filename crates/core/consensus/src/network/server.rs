@@ -348,6 +348,7 @@ fn proposed_to_wire(proposed: Result<Applied, ProposeError>) -> pb::Proposed {
             Ok(outcome) => Result::Applied(Applied {
                 outcome,
                 revision: applied.revision.get(),
+                apply_time_us: u32::try_from(applied.apply_time.as_micros()).unwrap_or(u32::MAX),
             }),
             Err(error) => Result::Unknown(format!("its outcome cannot be encoded: {error}")),
         },

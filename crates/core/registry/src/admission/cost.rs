@@ -1,45 +1,36 @@
-//! Estimates how long a command occupies the state machine of every member.
+//! The cost of a command: the time by which it delays all later log entries.
 
-use quorate_model::keys::Operation;
-use quorate_state::Command;
+use std::time::Duration;
 
-/// A shorter command with few items costs about as much as a single write.
-const LONG_COMMAND_LEN_MIN: usize = 8 << 10;
+use quorate_state::{Command, State, Verbs};
 
-/// Enough for a registration of the Consul API with its lease and some checks, or for the transaction of a lock.
-const FEW_ITEMS_MAX: usize = 8;
+use super::budget::HEAVY_IN_FLIGHT_MAX;
 
-/// The bytes of a typical registration. An item of a few bytes can cost as much, because it changes a whole instance.
-const ITEM_LEN_MIN: usize = 256;
+/// The bytes that use the whole budget of heavy commands: eight full entries of batches. More do not commit faster.
+const HEAVY_LEN_MAX: u32 = 512 << 10;
 
-/// The bytes that an encoded command counts towards the limit of batches in flight. `None` for a small command.
-pub(super) fn batch_len(encoded_len: usize, items: usize) -> Option<usize> {
-    let is_small = encoded_len < LONG_COMMAND_LEN_MIN && items <= FEW_ITEMS_MAX;
-    (!is_small).then(|| encoded_len.max(items.saturating_mul(ITEM_LEN_MIN)))
+/// Transactions of the Consul API in flight that write and read. Each outcome may have 2 MiB, and those of all forwarded
+/// commands have to fit into one message.
+const READING_WRITES_MAX: u32 = 2;
+
+/// The estimated cost of a command.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Cost {
+    /// In the state machine. Never zero.
+    pub(super) apply: Duration,
+    /// On the network and the disk, which work at the same time as the state machine.
+    pub(super) transfer: Duration,
 }
 
-/// The number of items, if the command is a batch or a transaction.
-pub(crate) fn batch_items(command: &Command) -> Option<usize> {
-    if let Command::Batch { items, .. } = command {
-        Some(items.len())
-    } else if let Command::Atomic(batch) = command {
-        Some(batch.operations.len())
-    } else if let Command::WriteCopies(write) = command {
-        Some(write.changes.len())
-    } else if let Command::WriteKeys(write) = command {
-        Some(write.transaction.operations.len())
-    } else {
-        command.verbs().map(|it| it.verbs.len())
-    }
-}
-
-/// Whether the command examines all keys below a prefix, or all services of a namespace. That takes as long if the
-/// command is rejected, so a caller can repeat it at will.
-pub(super) fn scans(command: &Command) -> bool {
-    if let Command::WriteKeys(write) = command {
-        let mut operations = write.transaction.operations.iter();
-        operations.any(|it| matches!(it, Operation::Delete(range) | Operation::Purge(range) if range.is_prefix()))
-    } else {
-        matches!(command, Command::SetOverride { spec, force: false, .. } if spec.target().service_key().is_none())
+impl Cost {
+    pub(crate) fn of(command: &Command, encoded_len: usize, state: &State) -> Self {
+        let mut len = u32::try_from(encoded_len).unwrap_or(u32::MAX);
+        if command.verbs().is_some_and(Verbs::returns_values) {
+            len = len.max(HEAVY_LEN_MAX / READING_WRITES_MAX);
+        }
+        Self {
+            apply: state.estimate_apply_time(command),
+            transfer: HEAVY_IN_FLIGHT_MAX * len / HEAVY_LEN_MAX,
+        }
     }
 }

@@ -3,16 +3,24 @@
 use std::{pin::pin, time::Duration};
 
 use futures::FutureExt as _;
+use quorate_consensus::Applied;
 use quorate_model::{
     Endpoints, InstanceKey, InstanceSpec, NamespaceName, Revision, SpecParts, Takeover,
     keys::{KeyName, KeyPrefix, Transaction},
 };
-use quorate_state::{KeyWrite, Mutation};
+use quorate_state::{ConsulCommand, KeyWrite, Mutation, State, Verb, Verbs};
+use tokio::runtime::Handle;
 
 use super::*;
-use crate::testing::deadline;
+use crate::{
+    Tasks,
+    route::{Retry, Route, Submission},
+    testing::{ScriptedConsensus, applied, deadline},
+};
 
 const CALLER: CallerKey = CallerKey::Unknown;
+
+const OTHER: CallerKey = CallerKey::Administrator;
 
 const LONG: Duration = Duration::from_secs(10);
 
@@ -47,6 +55,20 @@ fn write_keys(transaction: Transaction) -> Command {
         step: None,
         written_at_ms: 0,
     }))
+}
+
+fn cost_us(micros: u64) -> Cost {
+    Cost {
+        apply: Duration::from_micros(micros),
+        transfer: Duration::ZERO,
+    }
+}
+
+/// Reserves the cost as often as that is possible without a wait.
+fn fill(gate: &Gate, caller: CallerKey, cost: Cost) -> Vec<Arc<Reservation>> {
+    let limit = deadline(LONG);
+    let reserve = || tokio::task::unconstrained(gate.reserve(caller, cost, &limit)).now_or_never();
+    std::iter::from_fn(reserve).map(Result::unwrap).collect()
 }
 
 #[tokio::test(start_paused = true)]
@@ -114,78 +136,123 @@ async fn batch_counts_by_its_log_entries() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn short_command_passes_while_long_ones_of_batches_wait() {
-    let gate = Gate::new(Limits {
-        batches_in_flight_len_max: 100 << 10,
-        ..Limits::default()
-    });
-    let limit = deadline(LONG);
-    let (long, short) = (Bytes::from(vec![0; 64 << 10]), Bytes::from(vec![0; 4 << 10]));
-    let first = gate.enter_batch(CALLER, &long, 1, &limit).await.unwrap();
-    let mut second = pin!(gate.enter_batch(CALLER, &long, 1, &limit));
-    assert!(second.as_mut().now_or_never().is_none());
-    let passed = gate.enter_batch(CALLER, &short, 8, &limit).now_or_never();
-    assert!(passed.expect("it must not wait").unwrap().is_none());
-    drop(first);
-    assert!(second.await.unwrap().is_some());
-}
-
-#[tokio::test(start_paused = true)]
-async fn short_items_count_as_whole_registrations() {
-    let (gate, limit) = (Gate::new(Limits::default()), deadline(LONG));
-    for (items, count) in [(1_000, 2), (100, 20), (20, 102)] {
-        let command = Bytes::from(vec![0; 8 * items]);
-        let attempts = (0..1_000).filter_map(|_| gate.enter_batch(CALLER, &command, items, &limit).now_or_never());
-        let permits: Vec<_> = attempts.collect();
-        assert_eq!(permits.len(), count, "{items} items");
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn deletions_of_prefixes_are_admitted_few_at_a_time() {
-    let (gate, limit) = (Gate::new(Limits::default()), deadline(LONG));
+async fn commands_in_flight_are_limited_by_their_cost() {
+    let (gate, all) = (Gate::new(Limits::default()), KeyPrefix::default);
     let transaction = || Transaction::new(NamespaceName::default());
-    let name: KeyName = "a".parse().unwrap();
-    for (transaction, count) in [
-        (transaction().delete(KeyPrefix::default()), SCANS_MAX),
-        (transaction().purge(KeyPrefix::default()), SCANS_MAX),
-        (transaction().delete(name), 9),
-    ] {
-        let command = write_keys(transaction);
-        let attempts = (0..9).filter_map(|_| gate.enter_costly(CALLER, &command, &limit).now_or_never());
-        let permits: Vec<_> = attempts.collect();
-        assert_eq!(permits.len(), count, "{command:?}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn rollbacks_of_prefixes_are_admitted_one_at_a_time() {
-    let (gate, limit) = (Gate::new(Limits::default()), deadline(LONG));
-    let transaction = Transaction::new(NamespaceName::default()).rollback(KeyPrefix::default(), Revision::new(1));
-    let rollback = write_keys(transaction);
-    let first = gate.enter_costly(CALLER, &rollback, &limit).await.unwrap();
-    let mut second = pin!(gate.enter_costly(CALLER, &rollback, &limit));
-    assert!(second.as_mut().now_or_never().is_none());
-    assert!(gate.enter_costly(CALLER, &register(0), &limit).await.unwrap().is_none());
-    drop(first);
-    assert!(second.await.unwrap().is_some());
-}
-
-#[tokio::test(start_paused = true)]
-async fn verbs_on_trees_are_admitted_few_at_a_time() {
-    use quorate_state::{ConsulCommand, Verb};
-
-    let (gate, limit, all) = (Gate::new(Limits::default()), deadline(LONG), KeyPrefix::default);
-    for (verb, count) in [(Verb::DeleteTree(all()), 1), (Verb::GetTree(all()), READING_WRITES_MAX)] {
-        let command = Command::Consul(Box::new(ConsulCommand::Write(Verbs {
+    let verb = |verb| {
+        Command::Consul(Box::new(ConsulCommand::Write(Verbs {
             verbs: vec![verb],
             is_transaction: true,
             written_at_ms: 0,
-        })));
-        let attempts = (0..9).filter_map(|_| gate.enter_costly(CALLER, &command, &limit).now_or_never());
-        let permits: Vec<_> = attempts.collect();
-        assert_eq!(permits.len(), count);
+        })))
+    };
+    let items = (0..1_000).map(|id| {
+        (
+            0,
+            Mutation::Deregister {
+                key: key(id),
+                generation: None,
+            },
+        )
+    });
+    let name: KeyName = "a".parse().unwrap();
+    for (command, len, count) in [
+        (write_keys(transaction().delete(name)), 50, 5_000),
+        (register(0), 64 << 10, 8),
+        (register(0), 1 << 20, 1),
+        (
+            Command::Batch {
+                key: None,
+                items: items.collect(),
+            },
+            8_000,
+            2,
+        ),
+        (write_keys(transaction().delete(all())), 50, 4),
+        (write_keys(transaction().purge(all())), 50, 4),
+        (write_keys(transaction().rollback(all(), Revision::new(1))), 50, 1),
+        (verb(Verb::DeleteTree(all())), 50, 1),
+        (verb(Verb::GetTree(all())), 50, 2),
+    ] {
+        let cost = Cost::of(&command, len, &State::default());
+        assert_eq!(fill(&gate, CALLER, cost).len(), count, "{command:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn light_command_passes_a_backlog_of_heavy_commands() {
+    let gate = Gate::new(Limits {
+        writes_in_flight_max: 1,
+        ..Limits::default()
+    });
+    let (limit, heavy) = (deadline(LONG), cost_us(30_000));
+    let _running = gate.admit(CALLER, heavy, &limit).await.unwrap();
+    let mut backlog = pin!(gate.admit(CALLER, heavy, &limit));
+    assert!(backlog.as_mut().now_or_never().is_none());
+    let light = gate.admit(CALLER, cost_us(20), &limit).now_or_never();
+    assert!(light.expect("it must not wait").is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn heavy_command_overtakes_the_backlog_of_another_caller() {
+    let (gate, limit, heavy) = (Gate::new(Limits::default()), deadline(LONG), cost_us(30_000));
+    let running = fill(&gate, CALLER, heavy);
+    let mut backlog = pin!(gate.reserve(CALLER, heavy, &limit));
+    let mut other = pin!(gate.reserve(OTHER, heavy, &limit));
+    assert!(backlog.as_mut().now_or_never().is_none() && other.as_mut().now_or_never().is_none());
+    drop(running);
+    assert!(other.await.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn measurements_raise_the_cost_for_one_caller_until_its_commands_are_cheap_again() {
+    let (gate, cost) = (Gate::new(Limits::default()), cost_us(100));
+    let measure = |micros| {
+        let reservation = fill(&gate, CALLER, cost).swap_remove(0);
+        (0..300).for_each(|_| reservation.record(Duration::from_micros(micros)));
+    };
+    measure(10_000);
+    assert_eq!(
+        [CALLER, OTHER].map(|caller| fill(&gate, caller, cost).len()),
+        [5, 1_000]
+    );
+    measure(1);
+    assert_eq!(fill(&gate, CALLER, cost).len(), 1_000);
+}
+
+#[tokio::test(start_paused = true)]
+async fn measurements_apply_to_commands_that_wait_already() {
+    let (gate, limit, cost) = (Gate::new(Limits::default()), deadline(LONG), cost_us(100));
+    let running = fill(&gate, CALLER, cost);
+    let mut backlog: Vec<_> = (0..9).map(|_| Box::pin(gate.reserve(CALLER, cost, &limit))).collect();
+    assert!(backlog.iter_mut().all(|it| it.now_or_never().is_none()));
+    for reservation in running {
+        reservation.record(Duration::from_millis(20));
+    }
+    let admitted: Vec<_> = backlog.iter_mut().filter_map(|it| it.as_mut().now_or_never()).collect();
+    assert_eq!(admitted.len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn command_is_counted_and_measured_after_its_writer_has_given_up() {
+    let (gate, limit, cost) = (Gate::new(Limits::default()), deadline(LONG), cost_us(100));
+    let ((script, _), tasks) = (ScriptedConsensus::new(Some(1)), Tasks::new(Handle::current()));
+    let (route, release) = (Route::start(script.clone(), &tasks), script.hold_next_batch());
+    let submission = Submission::reserved(Bytes::new(), gate.reserve(CALLER, cost, &limit).await.unwrap());
+    let short = deadline(Duration::from_millis(5));
+    let result = route.propose(submission, Retry::NotIdempotent, &short).await;
+    assert!(matches!(result, Err(Error::OutcomeUnknown { .. })), "{result:?}");
+    assert_eq!(fill(&gate, OTHER, cost).len(), 999);
+
+    let apply_time = Duration::from_millis(20);
+    script.set_proposal_results([Ok(Applied {
+        apply_time,
+        ..applied(1)
+    })]);
+    release.send(()).unwrap();
+    tokio::time::sleep(Duration::from_millis(1)).await;
+    assert_eq!(fill(&gate, OTHER, cost).len(), 1_000);
+    assert!(fill(&gate, CALLER, cost).len() < 200);
 }
 
 #[test]
@@ -204,22 +271,4 @@ fn command_length_limit_is_exact() {
         gate(max).encode(&command, Authorization::default()),
         Err(Error::TooLarge { len, max })
     );
-}
-
-#[tokio::test(start_paused = true)]
-async fn costly_command_overtakes_the_backlog_of_another_caller() {
-    use quorate_state::{ConsulCommand, Verb};
-
-    let (gate, limit) = (Gate::new(Limits::default()), deadline(LONG));
-    let command = Command::Consul(Box::new(ConsulCommand::Write(Verbs {
-        verbs: vec![Verb::DeleteTree(KeyPrefix::default())],
-        is_transaction: true,
-        written_at_ms: 0,
-    })));
-    let running = gate.enter_costly(CALLER, &command, &limit).await.unwrap();
-    let mut backlog = pin!(gate.enter_costly(CALLER, &command, &limit));
-    let mut other = pin!(gate.enter_costly(CallerKey::Administrator, &command, &limit));
-    assert!(backlog.as_mut().now_or_never().is_none() && other.as_mut().now_or_never().is_none());
-    drop(running);
-    assert!(other.await.unwrap().is_some());
 }

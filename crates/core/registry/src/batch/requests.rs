@@ -85,6 +85,7 @@ impl CallerRegistry {
         let context = BatchContext {
             route,
             gate,
+            consensus: &self.shared.consensus,
             caller: self.caller_key(),
             authorizer: &authorizer,
             request_key,

@@ -9,10 +9,10 @@ use quorate_state::{Authorization, Command, ItemOutcome, Outcome, Rejection};
 use super::{BatchOutcomes, Done, Entry, PackedBatch};
 use crate::{
     CallerKey, Error,
-    admission::Gate,
+    admission::{Cost, Gate},
     consensus_api::ConsensusApi,
     deadline::Deadline,
-    route::{Retry, Route},
+    route::{Retry, Route, Submission},
 };
 
 /// The progress of a batch.
@@ -46,6 +46,8 @@ pub(crate) struct AuthorizedItems {
 pub(crate) struct BatchContext<'a, Q, A> {
     pub(crate) route: &'a Route<Q>,
     pub(crate) gate: &'a Gate,
+    /// Provides the view for the cost of each entry.
+    pub(crate) consensus: &'a Q,
     pub(crate) caller: CallerKey,
     pub(crate) authorizer: &'a A,
     pub(crate) request_key: Option<RequestKey>,
@@ -135,15 +137,14 @@ impl<Q: ConsensusApi, A: AuthorizeItems> BatchContext<'_, Q, A> {
         let mut refused = BatchOutcomes::new();
         loop {
             let positions: Vec<_> = items.iter().map(|(position, _)| *position).collect();
-            let key = self.request_key;
             // Only the bytes stay during the wait, so that the next request reuses the memory of the items.
-            let command = self.gate.encode(&Command::Batch { key, items }, access);
+            let command = self.encode(items, access);
             let mut applied = match command.clone() {
-                Ok(command) => self.propose_command(command, positions.len()).await,
+                Ok((bytes, cost)) => self.propose_command(bytes, cost).await,
                 Err(error) => Err(error),
             };
             if matches!(&applied, Ok(applied) if applied.outcome == ACCESS_NARROWED)
-                && let Ok(Ok(Command::Batch { items: again, .. })) = command.map(|bytes| Command::decode(&bytes))
+                && let Ok(Ok(Command::Batch { items: again, .. })) = command.map(|(bytes, _)| Command::decode(&bytes))
             {
                 match self.authorizer.authorize(again, true).await {
                     Ok(authorized) => {
@@ -162,13 +163,19 @@ impl<Q: ConsensusApi, A: AuthorizeItems> BatchContext<'_, Q, A> {
         }
     }
 
-    async fn propose_command(&self, command: Bytes, items: usize) -> Result<Applied, Error> {
-        let _permit = self
-            .gate
-            .enter_batch(self.caller, &command, items, self.deadline)
-            .await?;
+    fn encode(&self, items: Entry, access: Authorization) -> Result<(Bytes, Cost), Error> {
+        let key = self.request_key;
+        let command = Command::Batch { key, items };
+        let bytes = self.gate.encode(&command, access)?;
+        let cost = Cost::of(&command, bytes.len(), &self.consensus.view());
+        Ok((bytes, cost))
+    }
+
+    async fn propose_command(&self, command: Bytes, cost: Cost) -> Result<Applied, Error> {
+        let reservation = self.gate.reserve(self.caller, cost, self.deadline).await?;
+        let submission = Submission::reserved(command, reservation);
         let retry = self.request_key.map_or(Retry::NotIdempotent, |_| Retry::Idempotent);
-        self.route.propose(command, retry, self.deadline).await
+        self.route.propose(submission, retry, self.deadline).await
     }
 }
 
@@ -183,7 +190,7 @@ fn skipped_after(before: &Error) -> Error {
 
 /// The outcomes of the items of an applied entry, and its revision.
 fn item_outcomes(applied: Applied, count: usize) -> Result<(Revision, Vec<ItemOutcome>), Error> {
-    let Applied { revision, outcome } = applied;
+    let Applied { revision, outcome, .. } = applied;
     if let Outcome::Rejected(rejection) = outcome {
         return Err(rejection.into());
     }

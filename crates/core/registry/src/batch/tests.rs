@@ -5,16 +5,15 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use proptest::{collection::vec, prelude::*};
 use quorate_consensus::{Applied, ProposeError};
 use quorate_model::{InstanceKey, InstancePatch, LeaseId, Metadata, RequestKey, Sequence, limits::LOG_ENTRY_LEN_MAX};
-use quorate_state::{Authorization, Command, Mutation, Outcome};
+use quorate_state::{Authorization, Command, Mutation, Outcome, State};
 
 use super::*;
 use crate::{
     CallerKey, Limits,
-    admission::Gate,
+    admission::{Cost, Gate},
     route::Route,
     testing::{ScriptedConsensus, deadline},
 };
@@ -178,6 +177,7 @@ fn entry_applied(revision: u64, items: usize) -> Applied {
     Applied {
         revision: Revision::new(revision),
         outcome: Outcome::Batch(vec![Ok(done); items]),
+        apply_time: Duration::ZERO,
     }
 }
 
@@ -219,6 +219,7 @@ async fn run_with(
     let context = BatchContext {
         route: &Route::new(script.clone()),
         gate,
+        consensus: script,
         caller: CallerKey::Unknown,
         authorizer: &RefuseEven,
         request_key,
@@ -235,6 +236,7 @@ async fn entry_is_authorized_again_after_a_change_of_permissions() {
     let narrowed = Applied {
         revision: Revision::new(2),
         outcome: Outcome::Rejected(Rejection::AccessNarrowed),
+        apply_time: Duration::ZERO,
     };
     script.set_proposal_results([Ok(narrowed), Ok(entry_applied(3, 2))]);
     let items = placed(vec![deregister(0), deregister(1), deregister(2), deregister(3)]);
@@ -262,8 +264,8 @@ async fn batch_is_not_started_while_others_use_the_whole_limit() {
     let (script, _) = ScriptedConsensus::new(Some(1));
     let gate = Gate::new(Limits::default());
     let limit = deadline(Duration::from_secs(1));
-    let others = Bytes::from(vec![0; Limits::default().batches_in_flight_len_max]);
-    let _permit = gate.enter_batch(CallerKey::Unknown, &others, 1, &limit).await.unwrap();
+    let others = Cost::of(&Command::Mutate(deregister(0)), 512 << 10, &State::default());
+    let _reservation = gate.reserve(CallerKey::Unknown, others, &limit).await.unwrap();
     let BatchRun { outcomes, .. } = run_with(&gate, &script, two_waves(), None).await;
     assert!(
         outcomes

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
-use bytes::Bytes;
 use quorate_consensus::Applied;
 use quorate_model::{
     CheckName, CheckOutput, Consistency, FeatureLevel, Generation, InstanceKey, InstancePatch, InstanceSpec, Lifetime,
@@ -16,10 +15,10 @@ use quorate_state::{
 use crate::{
     CallerRegistry, Error, Registered, Updated, WithHeader,
     access::{Needs, target_of},
-    admission::{batch_items, check_certificates},
+    admission::{Cost, check_certificates},
     deadline::Deadline,
     registry::Shared,
-    route::Retry,
+    route::{Retry, Submission},
 };
 
 impl CallerRegistry {
@@ -245,16 +244,13 @@ impl CallerRegistry {
             self.check_capacity(key, deadline).await?;
         }
         let encoded = gate.encode(command, access)?;
-        let _turn = gate.enter_costly(self.caller_key(), command, deadline).await?;
-        let _permit = gate.enter(self.caller_key(), 1, deadline).await?;
-        let _bytes = match batch_items(command) {
-            Some(items) => gate.enter_batch(self.caller_key(), &encoded, items, deadline).await?,
-            None => None,
-        };
+        let cost = Cost::of(command, encoded.len(), &self.shared.consensus.view());
+        let (_permit, reservation) = gate.admit(self.caller_key(), cost, deadline).await?;
+        let submission = Submission::reserved(encoded, reservation);
         let target = || vec![target_of(command)];
         let audit = audit.begin(&self.caller, clock.wall_ms(), target, deadline).await?;
-        let applied = self.propose(command, &needs, encoded, retry, deadline).await;
-        let applied = applied.and_then(|Applied { revision, outcome }| {
+        let applied = self.propose(command, &needs, submission, retry, deadline).await;
+        let applied = applied.and_then(|Applied { revision, outcome, .. }| {
             if let Outcome::Rejected(rejection) = outcome {
                 return Err(rejection.into());
             }
@@ -269,23 +265,22 @@ impl CallerRegistry {
         &self,
         command: &Command,
         needs: &Needs,
-        encoded: Bytes,
+        mut submission: Submission,
         retry: Retry,
         deadline: &Deadline,
     ) -> Result<Applied, Error> {
         let Shared {
             gate, route, reader, ..
         } = &*self.shared;
-        let mut encoded = encoded;
         loop {
-            let applied = route.propose(encoded, retry, deadline).await;
+            let applied = route.propose(submission.clone(), retry, deadline).await;
             let applied = applied.map_err(|error| self.shared.with_silent_members(error))?;
             if applied.outcome != Outcome::Rejected(Rejection::AccessNarrowed) {
                 return Ok(applied);
             }
             // This member may not have applied the change yet.
             reader.barrier(deadline).await?;
-            encoded = gate.encode(command, self.authorize_write(needs, deadline).await?)?;
+            submission.command = gate.encode(command, self.authorize_write(needs, deadline).await?)?;
         }
     }
 

@@ -12,10 +12,11 @@ use tokio::{sync::watch, task::yield_now};
 use crate::{
     CallerRegistry, Error, Granted, LeasePage, LeaseView, Renewed, Share, WithHeader,
     access::{Grants, Needs, Refusal},
+    admission::Cost,
     ascending::AscendingLookup,
     deadline::Deadline,
     read::ReadView,
-    route::Retry,
+    route::{Retry, Submission},
 };
 
 /// Instances that a list of leases contains for each lease.
@@ -358,11 +359,17 @@ impl CallerRegistry {
                 return Err(Error::UpgradePending { required, level });
             }
             value = true;
-            let command = command.encode().map_err(|it| Error::Internal {
+            let encoded = command.encode().map_err(|it| Error::Internal {
                 problem: it.to_string(),
             })?;
-            let _permit = self.shared.gate.enter(self.caller_key(), 1, &deadline).await?;
-            let applied = self.shared.route.propose(command, Retry::Idempotent, &deadline).await?;
+            let cost = Cost::of(&command, encoded.len(), &self.shared.consensus.view());
+            let (_permit, reservation) = self.shared.gate.admit(self.caller_key(), cost, &deadline).await?;
+            let submission = Submission::reserved(encoded, reservation);
+            let applied = self
+                .shared
+                .route
+                .propose(submission, Retry::Idempotent, &deadline)
+                .await?;
             if let Outcome::Rejected(rejection) = applied.outcome {
                 return Err(rejection.into());
             }

@@ -222,7 +222,7 @@ impl Membership {
     pub(super) async fn propose_member(&self, command: &Command, deadline: &Deadline) -> Result<MemberId, JoinError> {
         let encoded = command.encode().map_err(|error| retry(error.to_string()))?;
         // The same nonce gets the same id.
-        let applied = self.route.propose(encoded, Retry::Idempotent, deadline).await;
+        let applied = self.route.propose(encoded.into(), Retry::Idempotent, deadline).await;
         let outcome = applied.map_err(|error: Error| retry(error.to_string()))?.outcome;
         if let Outcome::MemberAllocated(id) = outcome {
             return Ok(id);

@@ -12,7 +12,6 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use quorate_consensus::{Applied, ProposeError, ProposedCommand};
 use quorate_model::MemberId;
@@ -22,7 +21,8 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use crate::{TaskPolicy, Tasks, consensus_api::ConsensusApi, gather::gather};
+use super::Submission;
+use crate::{TaskPolicy, Tasks, admission::Reservation, consensus_api::ConsensusApi, gather::gather};
 
 /// Batches in flight to a leader. While this limit is reached, the next batch grows. Fewer delay small loads, and more
 /// do not increase throughput.
@@ -37,6 +37,10 @@ const BATCH_BYTES_MAX: usize = 1 << 20;
 /// Commands in the channel to the driver, which has a queue of its own.
 const WAITING_MAX: usize = 1_024;
 
+/// How long a batch waits for its results even if its writers have given up: far longer than the commands of all budgets
+/// take. Otherwise, a caller with short deadlines would free its reservations while its commands are still in the log.
+const RESULT_WAIT_MIN: Duration = Duration::from_secs(3);
+
 /// Sends commands to the leader in batches. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct Proposer {
@@ -50,6 +54,7 @@ type ProposeResult = Result<Applied, ProposeError>;
 struct Proposal {
     leader: MemberId,
     command: ProposedCommand,
+    reservation: Option<Arc<Reservation>>,
     deadline: Instant,
     /// Set by the driver when it sends the command, or by the writer when it gives up. The first one wins: a command
     /// that its writer gave up is never sent.
@@ -91,7 +96,7 @@ impl Proposer {
     pub(crate) async fn propose(
         &self,
         leader: MemberId,
-        command: Bytes,
+        submission: Submission,
         time_left: Duration,
         replaced: impl Future<Output = ()>,
     ) -> ProposeResult {
@@ -99,12 +104,13 @@ impl Proposer {
         let claimed = Arc::new(AtomicBool::new(false));
         let (sender, receiver) = oneshot::channel();
         let command = ProposedCommand {
-            bytes: command,
+            bytes: submission.command,
             trace: TraceContext::current(),
         };
         let proposal = Proposal {
             leader,
             command,
+            reservation: submission.reservation,
             deadline,
             claimed: Arc::clone(&claimed),
             result: sender,
@@ -144,6 +150,9 @@ impl Proposal {
     }
 
     fn complete(self, result: ProposeResult) {
+        if let (Some(reservation), Ok(applied)) = (self.reservation, &result) {
+            reservation.record(applied.apply_time);
+        }
         // The writer may have stopped waiting.
         let _ignored = self.result.send(result);
     }
@@ -256,7 +265,9 @@ async fn propose(consensus: impl ConsensusApi, leader: MemberId, batch: Vec<Prop
         deadline.saturating_duration_since(Instant::now())
     });
     let commands = batch.iter().map(|proposal| proposal.command.clone()).collect();
-    let results = consensus.propose_all(leader, commands, time_left).await;
+    let results = consensus
+        .propose_all(leader, commands, time_left.max(RESULT_WAIT_MIN))
+        .await;
     for (proposal, result) in batch.into_iter().zip(results) {
         proposal.complete(result);
     }

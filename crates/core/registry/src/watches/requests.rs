@@ -71,7 +71,11 @@ impl CallerRegistry {
             .encode()
             .map_err(|it| refused(it.to_string()))?;
         let deadline = self.deadline(time_left);
-        let applied = self.shared.route.propose(command, Retry::Idempotent, &deadline).await?;
+        let applied = self
+            .shared
+            .route
+            .propose(command.into(), Retry::Idempotent, &deadline)
+            .await?;
         if let Outcome::Rejected(rejection) = applied.outcome {
             return Err(rejection.into());
         }

@@ -163,11 +163,6 @@ impl Verbs {
         })
     }
 
-    /// Whether a short command may examine thousands of keys, even if it fails.
-    pub fn deletes_tree(&self) -> bool {
-        self.verbs.iter().any(|verb| matches!(verb, Verb::DeleteTree(_)))
-    }
-
     /// Whether a full store or disk may refuse the verbs. Deletions and small locks are always accepted.
     pub(crate) fn grows(&self) -> bool {
         self.key_verbs().any(|verb| {

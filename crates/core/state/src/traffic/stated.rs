@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, sync::LazyLock};
 
 use quorate_model::{
-    Endpoint, FeatureLevel, Health, Instance, InstanceId, MetadataKey, NamespaceName, ServiceKey,
+    Endpoint, FeatureLevel, Health, Instance, InstanceId, Metadata, MetadataKey, NamespaceName, ServiceKey,
     traffic::{CONSUL_KEY, ExactWeights, HEALTH_KEY, Impairment, NO_PORT, Scale, Traffic, WEIGHTS_KEY},
 };
 use serde::{Deserialize, de::IgnoredAny};
@@ -51,6 +51,12 @@ struct NodeCheck {
 struct ConsulWeights {
     passing: u16,
     warning: u16,
+}
+
+/// Whether the metadata may contain weights. Cheaper than parsing it.
+pub(crate) fn may_state_weights(metadata: &Metadata) -> bool {
+    let attributes = metadata.get(&ATTRIBUTES);
+    metadata.get(&WEIGHTS).is_some() || attributes.is_some_and(|it| it.as_str().contains("weights"))
 }
 
 /// The properties that follow from the registration alone. Invalid texts state nothing.

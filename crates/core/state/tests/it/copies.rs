@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// Writes copies of `web`, each with its port. The port 0 removes the copy.
-fn write(origin: &str, standby: bool, copies: &[(&str, u16)]) -> Command {
+pub(crate) fn write(origin: &str, standby: bool, copies: &[(&str, u16)]) -> Command {
     let changes = copies.iter().map(|(id, port)| match port {
         0 => CopyChange::remove(web().service, key(id).id),
         _ => CopyChange::put(web().service, key(id).id, spec(parts(*port))),

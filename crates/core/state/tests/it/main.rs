@@ -3,6 +3,7 @@
 
 mod access;
 mod applied_entries;
+mod apply_time;
 mod arbitrary;
 mod atomic;
 mod canonical;

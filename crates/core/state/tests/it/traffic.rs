@@ -32,7 +32,7 @@ fn node_key(name: &str) -> InstanceKey {
 }
 
 /// Registers the record of a node, with one check.
-fn set_node(name: &str, verdict: Verdict) -> Command {
+pub(crate) fn set_node(name: &str, verdict: Verdict) -> Command {
     let (mut parts, mut options) = (parts(9), CheckOptions::default());
     options.initial = Some(verdict);
     let check = Check::new(Health::from(verdict).as_str().parse().unwrap(), Probe::Reported);
@@ -47,7 +47,7 @@ fn set_node(name: &str, verdict: Verdict) -> Command {
 }
 
 /// Registers a service of the version 2 as the Consul API does.
-fn register_in_consul(id: &str, passing: u16) -> Command {
+pub(crate) fn register_in_consul(id: &str, passing: u16) -> Command {
     let attributes = format!(r#"{{"weights": {{"Passing": {passing}, "Warning": 1}}}}"#);
     let metadata = Metadata::parse([("consul.attributes", attributes.as_str()), ("version", "2")]).unwrap();
     let weight = Weight::new(passing.saturating_mul(100));

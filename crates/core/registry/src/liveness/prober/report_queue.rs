@@ -199,7 +199,7 @@ impl<Q: ConsensusApi> ReportBatcher<Q> {
             problem: error.to_string(),
         })?;
         // A report that is applied twice has the same effect as one.
-        self.route.propose(encoded, Retry::Idempotent, &deadline).await?;
+        self.route.propose(encoded.into(), Retry::Idempotent, &deadline).await?;
         Ok(())
     }
 }

@@ -1,0 +1,76 @@
+//! Estimates of the time to apply a command follow the objects that the command examines.
+
+use quorate_model::{Check, Checks, FeatureLevel, Probe, Verdict, VersionEffect};
+use quorate_state::Command;
+
+use crate::{
+    copies,
+    governance::{set_minimum, set_version},
+    samples::{
+        Node, batch, deregister, drain, grant, parts, raise_guard, register, register_with_lease, revoke, set_override,
+        spec, web_scope, zone_out_target,
+    },
+    traffic::{register_in_consul, set_node},
+};
+
+/// The estimate as a multiple of that of the cheapest write.
+fn writes(node: &Node, command: &Command) -> f64 {
+    let [cheapest, time] = [&grant("any", 1), command].map(|it| node.state.estimate_apply_time(it));
+    time.div_duration_f64(cheapest)
+}
+
+#[test]
+fn size_of_a_service_counts_only_for_commands_that_examine_the_service() {
+    let mut large = Node::at_level(FeatureLevel::TRAFFIC);
+    for id in 0..500 {
+        large.apply(&register(&id.to_string(), spec(parts(80))));
+    }
+    let plain = || register("0", spec(parts(81)));
+    for command in [plain(), deregister("0", None), drain("0", 500)] {
+        assert!(writes(&large, &command) < 2.0, "{command:?}");
+    }
+    let standby = || copies::write("east", true, &[("east.1", 80)]);
+    for (setup, command) in [
+        (plain(), set_version("1", VersionEffect::Disable, 0, true)),
+        (plain(), set_override(zone_out_target(Some("web"), "a"), 0)),
+        (plain(), set_override(zone_out_target(None, "a"), 0)),
+        (plain(), raise_guard(web_scope(), 1_000)),
+        (plain(), set_minimum("web", 1)),
+        (plain(), register_in_consul("a:1", 10_000)),
+        (plain(), standby()),
+        (set_minimum("web", 1), drain("0", 500)),
+        (register_in_consul("a:1", 10_000), plain()),
+        (standby(), plain()),
+    ] {
+        let mut node = Node {
+            state: large.state.clone(),
+        };
+        node.apply(&setup);
+        assert!(writes(&node, &command) > 10.0, "{command:?} after {setup:?}");
+    }
+}
+
+#[test]
+fn checks_of_stored_instances_count_for_short_items() {
+    let (mut node, mut parts) = (Node::at_level(FeatureLevel::TRAFFIC), parts(80));
+    let checks = (0..8).map(|number| Check::new(format!("c{number}").parse().unwrap(), Probe::Reported));
+    parts.checks = Checks::try_from(checks.collect::<Vec<_>>()).unwrap();
+    node.apply(&register("a", spec(parts)));
+    assert!(writes(&node, &batch(None, vec![drain("a", 500); 8])) > 64.0);
+}
+
+#[test]
+fn lease_and_node_count_with_their_instances() {
+    let mut node = Node::at_level(FeatureLevel::TRAFFIC);
+    node.apply(&grant("owner", 1));
+    let lease = node.state.revision().get();
+    for id in 0..200 {
+        node.apply(&register_with_lease(&id.to_string(), lease));
+        node.apply(&register_in_consul(&format!("a:{id}"), 1));
+    }
+    assert!(writes(&node, &revoke(lease)) > 200.0);
+    assert!(writes(&node, &set_node("a", Verdict::Critical)) > 20.0);
+    node.apply(&set_node("a", Verdict::Critical));
+    assert!(writes(&node, &set_node("a", Verdict::Passing)) > 20.0);
+    assert!(writes(&node, &set_node("empty", Verdict::Critical)) < 3.0);
+}

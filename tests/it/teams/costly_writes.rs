@@ -1,0 +1,97 @@
+//! The first write of a team that was idle overtakes the costly writes of another team.
+//!
+//! The tests count the log entries before that write, and measure no time.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use quorate_client::model::{ServiceKey, VersionEffect, VersionOverrideSpec, VersionTarget, Weight};
+use quorate_tests::{ProcessEnvironment, service};
+use serde_json::{Value, json};
+
+use super::{HttpApi, Site, call, connection::complete, create_token, endpoints, stored::batch};
+
+/// The requests of a flood. A caller may have as many writes in flight beside other callers.
+const FLOOD: u64 = 128;
+
+const INSTANCES: usize = 4_000;
+
+/// A member with the service `a-large`, and the API of the neighbour.
+async fn start() -> (Site, HttpApi) {
+    let site = Site::start(ProcessEnvironment::default(), "a").await;
+    let api = site.native().await;
+    for first in (0..INSTANCES).step_by(500) {
+        let items = (first..first + 500).map(registration);
+        batch(&api, items.collect()).await;
+    }
+    let neighbour = HttpApi::at(site.client_port()).with_token(&create_token(&site.admin, "b").await);
+    (site, neighbour)
+}
+
+fn registration(id: usize) -> Value {
+    let (service, id, version) = ("a-large", id.to_string(), "1.0.0");
+    json!({"register": {"service": service, "id": id, "version": version, "endpoints": endpoints()}})
+}
+
+/// Writes for the neighbour, and returns the revision.
+async fn write(neighbour: &HttpApi) -> u64 {
+    let written = call(neighbour, "PUT /v1/keys/b?raw", json!(1)).await;
+    let revision = written["header"]["revision"].to_string();
+    revision.trim_matches('"').parse().unwrap()
+}
+
+/// Sends a flood of requests that end with `status`.
+async fn assert_overtaken(line: &str, body: impl Fn(u64) -> Value, status: u16) {
+    let (site, neighbour) = start().await;
+    let api = site.native().await;
+    let (first, text) = api.send(line, body(FLOOD).to_string()).await;
+    assert_eq!(first, status, "{text}");
+    let before = write(&neighbour).await;
+    let requests = (0..FLOOD).map(|number| api.begin(line, &[], complete(body(number).to_string())));
+    let mut flood: Vec<_> = requests.collect();
+    // Two commits later, the member has received the rest of the flood.
+    for response in join_all(flood.drain(..8)).await {
+        assert_eq!(response.unwrap().status(), status);
+    }
+    let ahead = write(&neighbour).await - before;
+    assert!(ahead < FLOOD * 3 / 4, "{ahead} entries came first");
+}
+
+#[tokio::test]
+async fn write_overtakes_overrides_of_a_large_service() {
+    let target = json!({"service": "a-large", "versionWeight": {"version": "1.0.0"}});
+    let body = |number| json!({"target": target, "weight": number + 1, "reason": "test"});
+    assert_overtaken("PUT /v1/overrides", body, 200).await;
+}
+
+#[tokio::test]
+#[ignore = "long: teams"]
+async fn write_overtakes_rejected_overrides() {
+    let body = |_| json!({"service": "a-large", "versionDisable": {"version": "1.0.0"}, "reason": "test"});
+    assert_overtaken("PUT /v1/overrides", body, 409).await;
+}
+
+#[tokio::test]
+#[ignore = "long: teams"]
+async fn writes_with_short_deadlines_build_no_backlog() {
+    let (site, neighbour) = start().await;
+    let builder = site.cluster.client_builder(0).token(site.token.as_str());
+    let client = builder.deadline(Duration::from_millis(30)).build().unwrap();
+    let key = ServiceKey {
+        namespace: "default".parse().unwrap(),
+        service: service("a-large"),
+    };
+    let target = VersionTarget::new(key, "1.0.0".parse().unwrap(), VersionEffect::Weight);
+    let before = write(&neighbour).await;
+    for _ in 0..60 {
+        let wave = (1..=16).map(|weight| {
+            let spec = VersionOverrideSpec::new(target.clone(), Some(Weight::new(weight)), "test".parse().unwrap());
+            client.set_version_override(spec.unwrap(), None)
+        });
+        join_all(wave).await;
+    }
+    let applied = site.metric("quorate_revision").await;
+    let after = write(&neighbour).await;
+    assert!(after > before + 4, "the flood has not reached the log");
+    assert!(after - applied < 32, "{} entries came first", after - applied);
+}
