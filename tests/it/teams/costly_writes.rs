@@ -4,12 +4,17 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use quorate_client::model::{ServiceKey, VersionEffect, VersionOverrideSpec, VersionTarget, Weight};
 use quorate_tests::{ProcessEnvironment, service};
 use serde_json::{Value, json};
 
-use super::{HttpApi, Site, call, connection::complete, create_token, endpoints, stored::batch};
+use super::{
+    Connection, HttpApi, Site, call,
+    connection::{Pending, complete},
+    create_token, endpoints,
+    stored::batch,
+};
 
 /// The requests of a flood. A caller may have as many writes in flight beside other callers.
 const FLOOD: u64 = 128;
@@ -33,11 +38,19 @@ fn registration(id: usize) -> Value {
     json!({"register": {"service": service, "id": id, "version": version, "endpoints": endpoints()}})
 }
 
-/// Writes for the neighbour, and returns the revision.
-async fn write(neighbour: &HttpApi) -> u64 {
-    let written = call(neighbour, "PUT /v1/keys/b?raw", json!(1)).await;
+/// Writes a value of this length for the neighbour, and returns the revision.
+async fn write(neighbour: &HttpApi, len: usize) -> u64 {
+    let written = call(neighbour, "PUT /v1/keys/b?raw", json!("x".repeat(len))).await;
     let revision = written["header"]["revision"].to_string();
     revision.trim_matches('"').parse().unwrap()
+}
+
+/// Waits for some responses, by which time the member has received the whole flood. Returns the other requests.
+async fn receive_first(mut flood: FuturesUnordered<Pending>, status: u16) -> FuturesUnordered<Pending> {
+    for _ in 0..8 {
+        assert_eq!(flood.next().await.unwrap().unwrap().status(), status);
+    }
+    flood
 }
 
 /// Sends a flood of requests that end with `status`.
@@ -46,22 +59,41 @@ async fn assert_overtaken(line: &str, body: impl Fn(u64) -> Value, status: u16) 
     let api = site.native().await;
     let (first, text) = api.send(line, body(FLOOD).to_string()).await;
     assert_eq!(first, status, "{text}");
-    let before = write(&neighbour).await;
+    let before = write(&neighbour, 1).await;
     let requests = (0..FLOOD).map(|number| api.begin(line, &[], complete(body(number).to_string())));
-    let mut flood: Vec<_> = requests.collect();
-    // Two commits later, the member has received the rest of the flood.
-    for response in join_all(flood.drain(..8)).await {
-        assert_eq!(response.unwrap().status(), status);
-    }
-    let ahead = write(&neighbour).await - before;
+    let _rest = receive_first(requests.collect(), status).await;
+    let ahead = write(&neighbour, 1).await - before;
     assert!(ahead < FLOOD * 3 / 4, "{ahead} entries came first");
+}
+
+fn weight_of_version(number: u64) -> Value {
+    let target = json!({"service": "a-large", "versionWeight": {"version": "1.0.0"}});
+    json!({"target": target, "weight": number + 1, "reason": "test"})
 }
 
 #[tokio::test]
 async fn write_overtakes_overrides_of_a_large_service() {
-    let target = json!({"service": "a-large", "versionWeight": {"version": "1.0.0"}});
-    let body = |number| json!({"target": target, "weight": number + 1, "reason": "test"});
-    assert_overtaken("PUT /v1/overrides", body, 200).await;
+    assert_overtaken("PUT /v1/overrides", weight_of_version, 200).await;
+}
+
+#[tokio::test]
+#[ignore = "long: teams"]
+async fn heavy_write_overtakes_the_backlog_of_a_team_with_many_tokens() {
+    let ((site, neighbour), mut connections) = (start().await, Vec::new());
+    for _ in 0..FLOOD {
+        connections.push(Connection::open(site.client_port(), &create_token(&site.admin, "a").await).await);
+    }
+    let before = write(&neighbour, 1).await;
+    let flood = (0..).zip(&connections).map(|(number, api)| {
+        api.begin(
+            "PUT /v1/overrides",
+            &[],
+            complete(weight_of_version(number).to_string()),
+        )
+    });
+    let _rest = receive_first(flood.collect(), 200).await;
+    let ahead = write(&neighbour, 16 << 10).await - before;
+    assert!(ahead < FLOOD / 2, "{ahead} entries came first");
 }
 
 #[tokio::test]
@@ -82,7 +114,7 @@ async fn writes_with_short_deadlines_build_no_backlog() {
         service: service("a-large"),
     };
     let target = VersionTarget::new(key, "1.0.0".parse().unwrap(), VersionEffect::Weight);
-    let before = write(&neighbour).await;
+    let before = write(&neighbour, 1).await;
     for _ in 0..60 {
         let wave = (1..=16).map(|weight| {
             let spec = VersionOverrideSpec::new(target.clone(), Some(Weight::new(weight)), "test".parse().unwrap());
@@ -91,7 +123,7 @@ async fn writes_with_short_deadlines_build_no_backlog() {
         join_all(wave).await;
     }
     let applied = site.metric("quorate_revision").await;
-    let after = write(&neighbour).await;
+    let after = write(&neighbour, 1).await;
     assert!(after > before + 4, "the flood has not reached the log");
     assert!(after - applied < 32, "{} entries came first", after - applied);
 }

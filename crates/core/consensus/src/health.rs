@@ -23,7 +23,7 @@ use std::{
 };
 
 use quorate_model::MemberId;
-use tokio::time::Instant;
+use tokio::{sync::watch, time::Instant};
 
 pub(crate) use self::{
     diagnosis::Diagnosis,
@@ -64,6 +64,8 @@ pub(crate) struct Health {
     pub(crate) abstains: Flag,
     /// This leader has lost its quorum, and sends no heartbeats.
     pub(crate) heartbeats_paused: Flag,
+    /// The state machine of a voter falls behind.
+    pub(crate) has_late_voter: watch::Sender<bool>,
     pub(crate) causes: Causes,
     pub(crate) snapshot_transfers: SnapshotTransfers,
     pub(crate) catch_ups: CatchUps,
@@ -122,6 +124,7 @@ impl Health {
             lossy: Flag::default(),
             abstains: Flag::default(),
             heartbeats_paused: Flag::default(),
+            has_late_voter: watch::Sender::default(),
             causes: Causes::default(),
             snapshot_transfers: SnapshotTransfers::default(),
             catch_ups: CatchUps::default(),

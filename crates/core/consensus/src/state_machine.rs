@@ -16,7 +16,10 @@ use quorate_state::{
 };
 use quorate_storage::Log;
 use quorate_watch::{AppliedChange, Hub};
-use tokio::{task::yield_now, time::Instant};
+use tokio::{
+    task::yield_now,
+    time::{Instant, sleep_until},
+};
 
 use crate::{
     acked_positions::AckedPositions,
@@ -38,9 +41,16 @@ pub(crate) type QuorateRaft = openraft::Raft<TypeConfig, StateMachine>;
 /// few enough that the first one does not wait long.
 const RESPONSES_MAX: usize = 256;
 
-/// How long entries are applied before the other tasks of the thread run, such as the task that sends pings. The length
-/// of a command does not tell its cost: a few bytes can change ten thousand instances.
+/// How long entries are applied before readers see them, and before the other tasks of the thread run, such as the task
+/// that sends pings. The length of a command does not tell its cost: a few bytes can change ten thousand instances.
 const TURN: Duration = Duration::from_millis(2);
+
+/// An entry that takes this long is followed by a pause. A renewal or a read needs several steps of this thread, and a
+/// series of long entries would delay each step.
+const LONG_ENTRY: Duration = Duration::from_millis(16);
+
+/// The time for those steps.
+const PAUSE: Duration = Duration::from_millis(2);
 
 /// Applies committed entries to the replicated state.
 ///
@@ -66,6 +76,8 @@ pub(crate) struct StateMachine {
     hub: Hub,
     /// Changes that the hub receives as soon as readers see them.
     unpublished: Vec<AppliedChange>,
+    /// The end of the pause after a long entry.
+    paused_until: Option<Instant>,
 }
 
 /// The parts that a state machine is built from.
@@ -121,6 +133,7 @@ impl StateMachine {
             acked_positions,
             hub,
             unpublished: Vec::new(),
+            paused_until: None,
         }
     }
 
@@ -314,16 +327,22 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     {
         let (mut responses, mut turn_began) = (Vec::new(), Instant::now());
         while let Some((entry, responder)) = entries.try_next().await? {
+            if let Some(end) = self.paused_until.take() {
+                sleep_until(end).await;
+            }
             if turn_began.elapsed() >= TURN {
+                self.publish(&mut responses);
                 yield_now().await;
                 turn_began = Instant::now();
             }
             let applied = self.apply_entry(entry)?;
             self.store_level(self.state.feature_level()).await?;
+            let is_long = applied.as_ref().is_some_and(|it| it.apply_time >= LONG_ENTRY);
             responses.extend(responder.map(|responder| (responder, applied)));
-            if responses.len() >= RESPONSES_MAX {
+            if is_long || responses.len() >= RESPONSES_MAX {
                 self.publish(&mut responses);
             }
+            self.paused_until = is_long.then(|| Instant::now() + PAUSE);
         }
         self.publish(&mut responses);
         Ok(())

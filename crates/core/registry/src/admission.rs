@@ -9,6 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_model::{InstanceSpec, envelope::EncodeError, keys::limits::TRANSACTION_LEN_MAX};
 use quorate_state::{Authorization, Command, Rejection};
+use tokio::sync::watch;
 
 use crate::{Admission, CallerKey, Error, FairQueue, Limits, Trust, deadline::Deadline};
 
@@ -24,7 +25,7 @@ pub(crate) struct Gate {
     budget: Budget,
 }
 
-/// Permission for a write to have log entries in flight, until it is dropped.
+/// Permission for a write to have a log entry in flight, until it is dropped.
 #[derive(Debug)]
 #[must_use = "dropping the permit ends the admission of the write"]
 pub(crate) struct Permit {
@@ -34,49 +35,43 @@ pub(crate) struct Permit {
 // === impl Gate ===
 
 impl Gate {
-    pub(crate) fn new(limits: Limits) -> Self {
+    pub(crate) fn new(limits: Limits, has_late_voter: watch::Receiver<bool>) -> Self {
         Self {
             limits,
             writes: Arc::new(FairQueue::new(
                 limits.writes_in_flight_max,
                 limits.caller_writes_busy_max,
             )),
-            budget: Budget::new(),
+            budget: Budget::new(has_late_voter),
         }
-    }
-
-    /// Admits a write that has at most `entries` log entries in flight. Waits for some time if the limit is reached.
-    pub(crate) async fn enter(&self, caller: CallerKey, entries: usize, deadline: &Deadline) -> Result<Permit, Error> {
-        let wait_max = self.limits.write_wait.min(deadline.left()?);
-        let admitted = tokio::time::timeout(wait_max, self.writes.enter(caller, entries)).await;
-        let admission = admitted.map_err(|_| self.overloaded())?;
-        Ok(Permit { _admission: admission })
-    }
-
-    /// Waits until a command with this cost may be proposed.
-    pub(crate) async fn reserve(
-        &self,
-        caller: CallerKey,
-        cost: Cost,
-        deadline: &Deadline,
-    ) -> Result<Arc<Reservation>, Error> {
-        Ok(Arc::new(deadline.wait_for(self.budget.reserve(caller, cost)).await?))
     }
 
     /// Admits a write that consists of one command. A heavy command needs no permit: few are in flight, and a backlog
     /// would keep the permits from light commands.
     pub(crate) async fn admit(
         &self,
-        caller: CallerKey,
-        cost: Cost,
+        cost: &Cost,
         deadline: &Deadline,
     ) -> Result<(Option<Permit>, Arc<Reservation>), Error> {
-        let permit = if self.budget.is_light(caller, cost) {
-            Some(self.enter(caller, 1, deadline).await?)
+        let permit = if self.budget.is_light(cost) {
+            Some(self.enter(cost.caller, deadline).await?)
         } else {
             None
         };
-        Ok((permit, self.reserve(caller, cost, deadline).await?))
+        Ok((permit, self.reserve(cost, deadline).await?))
+    }
+
+    /// Waits until a command may be proposed. Reports no overload, so it suits a write that has begun to take effect.
+    pub(crate) async fn reserve(&self, cost: &Cost, deadline: &Deadline) -> Result<Arc<Reservation>, Error> {
+        Ok(Arc::new(deadline.wait_for(self.budget.reserve(cost)).await?))
+    }
+
+    /// Counts a write. Waits for some time if the limit is reached.
+    async fn enter(&self, caller: CallerKey, deadline: &Deadline) -> Result<Permit, Error> {
+        let wait_max = self.limits.write_wait.min(deadline.left()?);
+        let admitted = tokio::time::timeout(wait_max, self.writes.enter(caller, 1)).await;
+        let admission = admitted.map_err(|_| self.overloaded())?;
+        Ok(Permit { _admission: admission })
     }
 
     /// The maximum length of a command, in bytes.

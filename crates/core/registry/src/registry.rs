@@ -179,7 +179,7 @@ impl Registry {
             renewals: new_limit(CallerLimit::Renewals, RENEWALS_MAX),
             watch_topics: TopicShares::new(new_limit(CallerLimit::WatchTopics, consensus.hub().topics_max())),
             limit_reports,
-            gate: Gate::new(limits),
+            gate: Gate::new(limits, consensus.watch_late_voters()),
             snapshot_permits: Arc::new(Semaphore::new(limits.snapshot_streams_max)),
             free_disk_bytes: watch::Sender::default(),
             usage: parts.usage,

@@ -77,6 +77,11 @@ pub(crate) fn applied(revision: u64) -> Applied {
     }
 }
 
+/// A gate of a cluster in which no voter applies late.
+pub(crate) fn new_gate(limits: crate::Limits) -> crate::admission::Gate {
+    crate::admission::Gate::new(limits, watch::channel(false).1)
+}
+
 /// A deadline on the clock of tokio.
 pub(crate) fn deadline(time_left: Duration) -> Deadline {
     Deadline::after(Arc::new(TokioClock::default()), time_left)

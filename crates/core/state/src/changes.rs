@@ -350,9 +350,12 @@ impl<'a> AffectedInstances<'a> {
         Some(lapsed.as_ref()?.get(scope).map_or(&[], Vec::as_slice))
     }
 
-    /// Adds the affected instances of a service or a namespace. If there are too many to scan, its watchers have to
-    /// resync.
+    /// Adds the affected instances of a service or a namespace. If there are too many to scan, or the entry affects too
+    /// many already, its watchers have to resync.
     fn scan(&mut self, scope: WatchScope, is_affected: impl Fn(&Instance) -> bool) {
+        if self.keys.len() >= INSTANCE_CHANGES_MAX {
+            return self.resync.push(Resync::Scope(scope));
+        }
         for state in [self.before, self.after] {
             let services: Vec<&Arc<Service>> = match &scope {
                 WatchScope::Service(key) => state.catalog().service(key).into_iter().collect(),

@@ -10,7 +10,7 @@ use quorate_model::{
     traffic::{Impairment, NodeHealth, Scale, Traffic},
 };
 
-pub(crate) use self::stated::{NODES, may_state_weights, node};
+pub(crate) use self::stated::{NODES, node, stated_weights, states_maintenance};
 use crate::catalog::Catalog;
 
 /// The nodes and services that affect the traffic of their instances.
@@ -86,6 +86,13 @@ impl TrafficIndex {
         self.scales.get(service).copied().unwrap_or_default()
     }
 
+    /// The coarsest scale that an instance of a service needs, with the number of these instances.
+    pub(crate) fn coarsest(&self, key: &ServiceKey) -> Option<(Scale, usize)> {
+        let following = self.oversized.range((key.clone(), Scale::Fine)..);
+        let ((_, scale), count) = following.take_while(|((service, _), _)| service == key).last()?;
+        Some((*scale, *count))
+    }
+
     /// Follows the change of an instance.
     pub(crate) fn update(&mut self, before: Option<&Instance>, after: Option<&Instance>) {
         if let Some(key) = before.xor(after).map(Instance::key)
@@ -124,24 +131,25 @@ impl TrafficIndex {
         }
     }
 
-    /// Counts up to `max` instances on a node. `None` until [`Self::instances_on`] has built the index.
-    pub(crate) fn count_on(&self, node: &InstanceId, max: usize) -> Option<usize> {
+    /// The instances on a node. `None` until [`Self::instances_on`] has built the index.
+    pub(crate) fn indexed_on<'a>(&'a self, node: &'a InstanceId) -> Option<impl Iterator<Item = &'a InstanceKey>> {
         let following = self.placements.0.as_ref()?.range((node.clone(), None)..);
-        Some(following.take_while(|(id, _)| id == node).take(max).count())
+        Some(
+            following
+                .take_while(move |(id, _)| id == node)
+                .filter_map(|(_, key)| key.as_ref()),
+        )
     }
 
     /// The instances on a node.
     pub(crate) fn instances_on(&mut self, node: &InstanceId, catalog: &Catalog) -> Vec<InstanceKey> {
-        let placements = self.placements.0.get_or_insert_with(|| {
+        self.placements.0.get_or_insert_with(|| {
             let instances = catalog
                 .services_in(&stated::ON_NODES, None)
                 .flat_map(|it| it.instances());
             instances.filter_map(|instance| placement(instance)).collect()
         });
-        let found = placements
-            .range((node.clone(), None)..)
-            .take_while(|(id, _)| id == node);
-        found.filter_map(|(_, key)| key.clone()).collect()
+        self.indexed_on(node).into_iter().flatten().cloned().collect()
     }
 }
 

@@ -233,6 +233,9 @@ pub struct HealthReport {
     /// Links on which only established connections work.
     #[prost(uint64, repeated, tag = "12")]
     pub established_only: ::prost::alloc::vec::Vec<u64>,
+    /// For how long its oldest committed entry has been waiting for its state machine.
+    #[prost(uint32, tag = "13")]
+    pub apply_wait_ms: u32,
 }
 /// The last hand-over of leadership.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -236,6 +236,7 @@ fn report_to_wire((id, report): (&MemberId, &Report)) -> pb::HealthReport {
         leader_id: report.leader.map_or(0, |leader| leader.node_id),
         leader_term: report.leader.map_or(0, |leader| leader.term),
         commit_wait_ms: to_ms(report.commit_wait),
+        apply_wait_ms: to_ms(report.apply_wait),
     }
 }
 
@@ -259,6 +260,7 @@ fn report_from_wire(report: pb::HealthReport) -> Option<(MemberId, Report)> {
         disk_wait: from_ms(report.disk_wait_ms),
         leader: (node_id > 0).then_some(LeaderId { term, node_id }),
         commit_wait: from_ms(report.commit_wait_ms),
+        apply_wait: from_ms(report.apply_wait_ms),
     };
     Some((member_id(Some(report.member_id))?, parsed))
 }
@@ -290,11 +292,11 @@ mod tests {
         ]);
         let reports = (
             prop::collection::btree_map(ids(), states, 0..5),
-            any::<[u32; 4]>(),
+            any::<[u32; 5]>(),
             1..9_u64,
         );
         let reports = reports.prop_map(|(links, times, term)| {
-            let [age, last_sync, disk_wait, commit_wait] = times.map(from_ms);
+            let [age, last_sync, disk_wait, commit_wait, apply_wait] = times.map(from_ms);
             let leader = Some(LeaderId { term, node_id: 2 });
             Report {
                 age,
@@ -303,6 +305,7 @@ mod tests {
                 disk_wait,
                 leader,
                 commit_wait,
+                apply_wait,
             }
         });
         let messages = (

@@ -5,11 +5,17 @@
 
 use std::{sync::Arc, time::Duration};
 
+use tokio::{sync::watch, time::timeout};
+
 use super::{corrections::Corrections, cost::Cost};
 use crate::{Admission, CallerKey, FairQueue};
 
-/// The cost of heavy commands in flight: enough to keep the state machine busy during a commit.
-pub(super) const HEAVY_IN_FLIGHT_MAX: Duration = Duration::from_millis(50);
+/// The cost of the heavy commands that one team has in flight: enough to keep the state machine busy during a commit.
+/// No command is charged more.
+pub(super) const HEAVY_SHARE: Duration = Duration::from_millis(50);
+
+/// The shares of heavy commands in flight. A team that uses its whole share takes nothing from a second team.
+const HEAVY_SHARES: u32 = 2;
 
 /// The cost of light commands in flight: about 4,000 registrations, which a fleet needs to start with slow disks.
 const LIGHT_IN_FLIGHT_MAX: Duration = Duration::from_millis(100);
@@ -17,69 +23,116 @@ const LIGHT_IN_FLIGHT_MAX: Duration = Duration::from_millis(100);
 /// A light command has up to 10 KiB, or is a registration of the Consul API with its node, its lease and some checks.
 const LIGHT_COST_MAX: Duration = Duration::from_millis(1);
 
+/// While a voter applies late, a command that takes longer to apply is heavy, and is slowed down: ten ordinary writes.
+const SLOWED_APPLY_MIN: Duration = Duration::from_micros(250);
+
+/// Such a command waits for this multiple of the cost that its team has in flight. That lets a voter with a quarter of
+/// the speed catch up with floods at three members, and a voter that never catches up stops no write.
+const SLOWDOWN: u32 = 16;
+
+/// Transactions of the Consul API in flight that write and read. Each outcome may have 2 MiB, and those of all forwarded
+/// commands have to fit into one message.
+const READING_WRITES_MAX: usize = 2;
+
 /// The cost that the callers of this member share.
+///
+/// A heavy command passes the queues of its caller, of its team and of the member, each in the order of arrival. Each
+/// queue passes one share on to the next queue. So callers and teams get equal time, and not equal numbers of commands.
 #[derive(Debug, Clone)]
 pub(super) struct Budget {
     light: Arc<FairQueue>,
+    heavy_of_callers: Arc<FairQueue>,
+    heavy_of_teams: Arc<FairQueue>,
     heavy: Arc<FairQueue>,
+    reading_writes: Arc<FairQueue>,
     corrections: Arc<Corrections>,
+    has_late_voter: watch::Receiver<bool>,
 }
 
 /// The part of the budget that a command occupies, until this is dropped.
 #[derive(Debug)]
 pub(crate) struct Reservation {
-    _admission: Admission,
-    caller: CallerKey,
-    estimate: Duration,
+    _admissions: [Option<Admission>; 4],
+    cost: Cost,
     corrections: Arc<Corrections>,
 }
 
 // === impl Budget ===
 
 impl Budget {
-    pub(super) fn new() -> Self {
-        let queue = |capacity| Arc::new(FairQueue::new(micros(capacity), micros(capacity)));
+    pub(super) fn new(has_late_voter: watch::Receiver<bool>) -> Self {
+        let in_turn = |capacity| Arc::new(FairQueue::new(capacity, capacity));
+        let shares = || Arc::new(FairQueue::for_each_caller(micros(HEAVY_SHARE)));
         Self {
-            light: queue(LIGHT_IN_FLIGHT_MAX),
-            heavy: queue(HEAVY_IN_FLIGHT_MAX),
+            light: in_turn(micros(LIGHT_IN_FLIGHT_MAX)),
+            heavy_of_callers: shares(),
+            heavy_of_teams: shares(),
+            heavy: in_turn(micros(HEAVY_SHARES * HEAVY_SHARE)),
+            reading_writes: in_turn(READING_WRITES_MAX),
             corrections: Arc::default(),
+            has_late_voter,
         }
     }
 
-    pub(super) fn is_light(&self, caller: CallerKey, cost: Cost) -> bool {
-        self.charge(caller, cost) <= LIGHT_COST_MAX
+    pub(super) fn is_light(&self, cost: &Cost) -> bool {
+        !cost.returns_values && self.charge(cost) <= micros(LIGHT_COST_MAX) && !self.is_slowed(cost)
     }
 
     /// Waits for the turn of the caller, and for room in the budget.
-    pub(super) async fn reserve(&self, caller: CallerKey, cost: Cost) -> Reservation {
-        let mut charge = self.charge(caller, cost);
-        loop {
-            let queue = if charge <= LIGHT_COST_MAX {
-                &self.light
-            } else {
-                &self.heavy
-            };
-            let admission = queue.enter(caller, micros(charge)).await;
-            // Measurements that arrived during the wait apply to a backlog too. The charge can double only a few times.
-            let corrected = self.charge(caller, cost);
-            if corrected < 2 * charge {
-                return Reservation {
-                    _admission: admission,
-                    caller,
-                    estimate: cost.apply,
-                    corrections: Arc::clone(&self.corrections),
-                };
+    pub(super) async fn reserve(&self, cost: &Cost) -> Reservation {
+        let (first, is_light) = self.enter_first_queue(cost).await;
+        let (mut of_team, mut reading, mut of_member) = (None, None, None);
+        if !is_light {
+            of_team = Some(self.heavy_of_teams.enter(cost.team, self.charge(cost)).await);
+            if self.is_slowed(cost) {
+                Box::pin(self.wait_for_late_voters(cost.team)).await;
             }
-            charge = corrected;
+            if cost.returns_values {
+                reading = Some(self.reading_writes.enter(cost.caller, 1).await);
+            }
+            of_member = Some(self.heavy.enter(CallerKey::Unknown, self.charge(cost)).await);
+        }
+        Reservation {
+            _admissions: [Some(first), of_team, reading, of_member],
+            cost: *cost,
+            corrections: Arc::clone(&self.corrections),
         }
     }
 
-    fn charge(&self, caller: CallerKey, cost: Cost) -> Duration {
-        let apply = cost
-            .apply
-            .min(HEAVY_IN_FLIGHT_MAX)
-            .mul_f64(self.corrections.factor(caller));
-        apply.max(cost.transfer).min(HEAVY_IN_FLIGHT_MAX)
+    /// Also returns whether the command is light. A backlog waits here, and follows the measurements that arrive
+    /// meanwhile: a command whose charge has doubled waits again, until its deadline at most.
+    async fn enter_first_queue(&self, cost: &Cost) -> (Admission, bool) {
+        loop {
+            let (charge, is_light) = (self.charge(cost), self.is_light(cost));
+            let queue = if is_light { &self.light } else { &self.heavy_of_callers };
+            let mut admission = queue.enter(cost.caller, charge).await;
+            let corrected = self.charge(cost);
+            if corrected < 2 * charge {
+                admission.shrink_to(corrected);
+                return (admission, is_light);
+            }
+        }
+    }
+
+    fn is_slowed(&self, cost: &Cost) -> bool {
+        let has_late_voter = *self.has_late_voter.borrow();
+        has_late_voter && self.apply_time(cost) >= SLOWED_APPLY_MIN
+    }
+
+    /// Without this wait, one team could leave a slower voter ever further behind, until it serves no team.
+    async fn wait_for_late_voters(&self, team: CallerKey) {
+        let in_flight = Duration::from_micros(self.heavy_of_teams.used_by(team) as u64);
+        let mut has_late_voter = self.has_late_voter.clone();
+        drop(timeout(SLOWDOWN * in_flight, has_late_voter.wait_for(|it| !it)).await);
+    }
+
+    fn apply_time(&self, cost: &Cost) -> Duration {
+        cost.apply + self.corrections.of(cost.caller)
+    }
+
+    /// The corrected cost in microseconds.
+    fn charge(&self, cost: &Cost) -> usize {
+        micros(self.apply_time(cost).max(cost.transfer).min(HEAVY_SHARE))
     }
 }
 
@@ -93,7 +146,7 @@ impl Reservation {
     /// Records the time that the leader needed to apply the command.
     pub(crate) fn record(&self, apply_time: Duration) {
         // No charge is higher, and a longer time may be a pause of the leader's process.
-        let ratio = apply_time.min(HEAVY_IN_FLIGHT_MAX).div_duration_f64(self.estimate);
-        self.corrections.record(self.caller, ratio);
+        self.corrections
+            .record(self.cost.caller, self.cost.apply, apply_time.min(HEAVY_SHARE));
     }
 }

@@ -3,45 +3,46 @@
 use std::{
     collections::HashMap,
     sync::{Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 
 use crate::CallerKey;
 
-/// The weight of a measurement in the moving average. A costly command raises the average at once, while a command that
-/// the operating system has interrupted has little effect.
-const WEIGHT: f64 = 1.0 / 32.0;
+/// The measurements in the moving average. A costly command raises the average at once, while a command that the
+/// operating system has interrupted has little effect.
+const AVERAGED: u32 = 32;
 
 /// The callers with a correction. The smallest correction gives way, and finding it has to be cheaper than a write.
 const CALLERS_MAX: usize = 256;
 
-/// The moving average of the measured time divided by the estimated time, for the callers whose average is above 1.
-/// Cheap commands earn no credit, which a caller could spend on a burst of costly commands.
+/// The moving average of the time by which the commands of a caller exceed their estimates. It is never negative: cheap
+/// commands earn no credit, which a caller could spend on a burst of costly commands.
 #[derive(Debug, Default)]
-pub(super) struct Corrections(Mutex<HashMap<CallerKey, f64>>);
+pub(super) struct Corrections(Mutex<HashMap<CallerKey, Duration>>);
 
 impl Corrections {
-    /// The factor for the estimates of a caller: at least 1.
-    pub(super) fn factor(&self, caller: CallerKey) -> f64 {
-        self.factors().get(&caller).copied().unwrap_or(1.0)
+    /// The time to add to each estimate of a caller.
+    pub(super) fn of(&self, caller: CallerKey) -> Duration {
+        self.averages().get(&caller).copied().unwrap_or_default()
     }
 
-    /// Adds the ratio of one command to the average of its caller.
-    pub(super) fn record(&self, caller: CallerKey, ratio: f64) {
-        let mut factors = self.factors();
-        let before = factors.remove(&caller).unwrap_or(1.0);
-        let after = before + (ratio - before) * WEIGHT;
-        if after <= 1.0 {
+    /// Adds one command to the average of its caller.
+    pub(super) fn record(&self, caller: CallerKey, estimated: Duration, measured: Duration) {
+        let mut averages = self.averages();
+        let before = averages.remove(&caller).unwrap_or_default();
+        let after = (before * (AVERAGED - 1) + measured).saturating_sub(estimated) / AVERAGED;
+        if after.is_zero() {
             return;
         }
-        if factors.len() >= CALLERS_MAX
-            && let Some((&smallest, _)) = factors.iter().min_by(|one, other| one.1.total_cmp(other.1))
+        if averages.len() >= CALLERS_MAX
+            && let Some((&smallest, _)) = averages.iter().min_by_key(|(_, average)| **average)
         {
-            factors.remove(&smallest);
+            averages.remove(&smallest);
         }
-        factors.insert(caller, after);
+        averages.insert(caller, after);
     }
 
-    fn factors(&self) -> MutexGuard<'_, HashMap<CallerKey, f64>> {
+    fn averages(&self) -> MutexGuard<'_, HashMap<CallerKey, Duration>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -54,12 +55,12 @@ mod tests {
 
     #[test]
     fn many_small_corrections_do_not_evict_a_large_correction() {
-        let corrections = Corrections::default();
-        corrections.record(CallerKey::Unknown, 1_000.0);
+        let (corrections, ms) = (Corrections::default(), Duration::from_millis);
+        corrections.record(CallerKey::Unknown, ms(1), ms(33));
         for number in 0..1_000 {
-            corrections.record(CallerKey::Token(TokenId::from_random(number)), 2.0);
+            corrections.record(CallerKey::Token(TokenId::from_random(number)), ms(1), ms(2));
         }
-        assert_eq!(corrections.factors().len(), CALLERS_MAX);
-        assert!(corrections.factor(CallerKey::Unknown) > 30.0);
+        assert_eq!(corrections.averages().len(), CALLERS_MAX);
+        assert_eq!(corrections.of(CallerKey::Unknown), ms(1));
     }
 }

@@ -1,36 +1,47 @@
-//! The cost of a command: the time by which it delays all later log entries.
+//! The cost of a command: the time by which it delays all later log entries, and the caller that is charged for it.
 
-use std::time::Duration;
+use std::{
+    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
+    time::Duration,
+};
 
+use quorate_model::TokenId;
 use quorate_state::{Command, State, Verbs};
 
-use super::budget::HEAVY_IN_FLIGHT_MAX;
+use super::budget::HEAVY_SHARE;
+use crate::CallerKey;
 
-/// The bytes that use the whole budget of heavy commands: eight full entries of batches. More do not commit faster.
-const HEAVY_LEN_MAX: u32 = 512 << 10;
-
-/// Transactions of the Consul API in flight that write and read. Each outcome may have 2 MiB, and those of all forwarded
-/// commands have to fit into one message.
-const READING_WRITES_MAX: u32 = 2;
+/// The bytes that use a whole share of heavy commands: eight full entries of batches. More do not commit faster.
+const HEAVY_SHARE_LEN: u32 = 512 << 10;
 
 /// The estimated cost of a command.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Cost {
+    pub(super) caller: CallerKey,
+    /// The same key for all tokens with the same roles. Any other caller is a team of its own.
+    pub(super) team: CallerKey,
     /// In the state machine. Never zero.
     pub(super) apply: Duration,
     /// On the network and the disk, which work at the same time as the state machine.
     pub(super) transfer: Duration,
+    /// Whether the outcome contains the values of keys.
+    pub(super) returns_values: bool,
 }
 
 impl Cost {
-    pub(crate) fn of(command: &Command, encoded_len: usize, state: &State) -> Self {
-        let mut len = u32::try_from(encoded_len).unwrap_or(u32::MAX);
-        if command.verbs().is_some_and(Verbs::returns_values) {
-            len = len.max(HEAVY_LEN_MAX / READING_WRITES_MAX);
-        }
+    pub(crate) fn of(caller: CallerKey, command: &Command, encoded_len: usize, state: &State) -> Self {
         Self {
-            apply: state.estimate_apply_time(command),
-            transfer: HEAVY_IN_FLIGHT_MAX * len / HEAVY_LEN_MAX,
+            caller,
+            team: team_of(caller, state).unwrap_or(caller),
+            apply: state.estimate_apply_time(command).min(HEAVY_SHARE),
+            transfer: HEAVY_SHARE * u32::try_from(encoded_len).unwrap_or(u32::MAX) / HEAVY_SHARE_LEN,
+            returns_values: command.verbs().is_some_and(Verbs::returns_values),
         }
     }
+}
+
+fn team_of(caller: CallerKey, state: &State) -> Option<CallerKey> {
+    let CallerKey::Token(id) = caller else { return None };
+    let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(state.access().token(id)?.roles());
+    Some(CallerKey::Token(TokenId::from_random(hash)))
 }

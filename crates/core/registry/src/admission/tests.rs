@@ -15,7 +15,7 @@ use super::*;
 use crate::{
     Tasks,
     route::{Retry, Route, Submission},
-    testing::{ScriptedConsensus, applied, deadline},
+    testing::{ScriptedConsensus, applied, deadline, new_gate},
 };
 
 const CALLER: CallerKey = CallerKey::Unknown;
@@ -61,83 +61,77 @@ fn cost_us(micros: u64) -> Cost {
     Cost {
         apply: Duration::from_micros(micros),
         transfer: Duration::ZERO,
+        caller: CALLER,
+        team: CALLER,
+        returns_values: false,
+    }
+}
+
+fn token(number: u64) -> CallerKey {
+    CallerKey::Token(quorate_model::TokenId::from_random(number))
+}
+
+fn sent_by(caller: CallerKey, cost: Cost) -> Cost {
+    Cost {
+        caller,
+        team: caller,
+        ..cost
     }
 }
 
 /// Reserves the cost as often as that is possible without a wait.
 fn fill(gate: &Gate, caller: CallerKey, cost: Cost) -> Vec<Arc<Reservation>> {
-    let limit = deadline(LONG);
-    let reserve = || tokio::task::unconstrained(gate.reserve(caller, cost, &limit)).now_or_never();
+    let (limit, cost) = (deadline(LONG), sent_by(caller, cost));
+    let reserve = || tokio::task::unconstrained(gate.reserve(&cost, &limit)).now_or_never();
     std::iter::from_fn(reserve).map(Result::unwrap).collect()
 }
 
 #[tokio::test(start_paused = true)]
 async fn write_beyond_the_limit_is_rejected_after_a_short_wait() {
-    let gate = Gate::new(Limits {
+    let gate = new_gate(Limits {
         writes_in_flight_max: 2,
         ..Limits::default()
     });
-    let first = gate.enter(CALLER, 1, &deadline(LONG)).await.unwrap();
-    let _second = gate.enter(CALLER, 1, &deadline(LONG)).await.unwrap();
+    let first = gate.enter(CALLER, &deadline(LONG)).await.unwrap();
+    let _second = gate.enter(CALLER, &deadline(LONG)).await.unwrap();
 
     let started = tokio::time::Instant::now();
-    let refused = gate.enter(CALLER, 1, &deadline(LONG)).await.unwrap_err();
+    let refused = gate.enter(CALLER, &deadline(LONG)).await.unwrap_err();
     assert_eq!(refused, gate.overloaded());
     assert_eq!(started.elapsed(), Limits::default().write_wait);
 
     drop(first);
-    let _third = gate.enter(CALLER, 1, &deadline(LONG)).await.unwrap();
+    let _third = gate.enter(CALLER, &deadline(LONG)).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
 async fn write_waits_for_another_one_to_end() {
-    let gate = Gate::new(Limits {
+    let gate = new_gate(Limits {
         writes_in_flight_max: 1,
         ..Limits::default()
     });
-    let first = gate.enter(CALLER, 1, &deadline(LONG)).await.unwrap();
+    let first = gate.enter(CALLER, &deadline(LONG)).await.unwrap();
     let ends = async {
         tokio::time::sleep(Duration::from_millis(10)).await;
         drop(first);
     };
     let limit = deadline(LONG);
-    let (entered, ()) = tokio::join!(gate.enter(CALLER, 1, &limit), ends);
+    let (entered, ()) = tokio::join!(gate.enter(CALLER, &limit), ends);
     let _permit = entered.unwrap();
 }
 
 #[tokio::test]
 async fn write_without_time_is_rejected() {
-    let gate = Gate::new(Limits::default());
+    let gate = new_gate(Limits::default());
     assert_eq!(
-        gate.enter(CALLER, 1, &deadline(Duration::ZERO)).await.unwrap_err(),
+        gate.enter(CALLER, &deadline(Duration::ZERO)).await.unwrap_err(),
         Error::DeadlineExceeded
     );
 }
 
 #[tokio::test(start_paused = true)]
-async fn batch_counts_by_its_log_entries() {
-    let gate = Gate::new(Limits {
-        writes_in_flight_max: 3,
-        ..Limits::default()
-    });
-    let batch = gate.enter(CALLER, 2, &deadline(LONG)).await.unwrap();
-    assert_eq!(
-        gate.enter(CALLER, 2, &deadline(LONG)).await.unwrap_err(),
-        gate.overloaded()
-    );
-    let single = gate.enter(CALLER, 1, &deadline(LONG)).await.unwrap();
-    drop((batch, single));
-    // A batch that exceeds the limit is admitted alone.
-    let _all = gate.enter(CALLER, 4, &deadline(LONG)).await.unwrap();
-    assert_eq!(
-        gate.enter(CALLER, 1, &deadline(LONG)).await.unwrap_err(),
-        gate.overloaded()
-    );
-}
-
-#[tokio::test(start_paused = true)]
 async fn commands_in_flight_are_limited_by_their_cost() {
-    let (gate, all) = (Gate::new(Limits::default()), KeyPrefix::default);
+    let (gate, all) = (new_gate(Limits::default()), KeyPrefix::default);
     let transaction = || Transaction::new(NamespaceName::default());
     let verb = |verb| {
         Command::Consul(Box::new(ConsulCommand::Write(Verbs {
@@ -168,45 +162,76 @@ async fn commands_in_flight_are_limited_by_their_cost() {
             8_000,
             2,
         ),
-        (write_keys(transaction().delete(all())), 50, 4),
-        (write_keys(transaction().purge(all())), 50, 4),
+        (write_keys(transaction().delete(all())), 50, 200),
+        (write_keys(transaction().purge(all())), 50, 200),
         (write_keys(transaction().rollback(all(), Revision::new(1))), 50, 1),
-        (verb(Verb::DeleteTree(all())), 50, 1),
+        (verb(Verb::DeleteTree(all())), 50, 200),
         (verb(Verb::GetTree(all())), 50, 2),
     ] {
-        let cost = Cost::of(&command, len, &State::default());
+        let cost = Cost::of(CALLER, &command, len, &State::default());
         assert_eq!(fill(&gate, CALLER, cost).len(), count, "{command:?}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn light_command_passes_a_backlog_of_heavy_commands() {
-    let gate = Gate::new(Limits {
+    let gate = new_gate(Limits {
         writes_in_flight_max: 1,
         ..Limits::default()
     });
     let (limit, heavy) = (deadline(LONG), cost_us(30_000));
-    let _running = gate.admit(CALLER, heavy, &limit).await.unwrap();
-    let mut backlog = pin!(gate.admit(CALLER, heavy, &limit));
+    let _running = gate.admit(&heavy, &limit).await.unwrap();
+    let mut backlog = pin!(gate.admit(&heavy, &limit));
     assert!(backlog.as_mut().now_or_never().is_none());
-    let light = gate.admit(CALLER, cost_us(20), &limit).now_or_never();
+    let light = gate.admit(&cost_us(20), &limit).now_or_never();
     assert!(light.expect("it must not wait").is_ok());
 }
 
 #[tokio::test(start_paused = true)]
-async fn heavy_command_overtakes_the_backlog_of_another_caller() {
-    let (gate, limit, heavy) = (Gate::new(Limits::default()), deadline(LONG), cost_us(30_000));
-    let running = fill(&gate, CALLER, heavy);
-    let mut backlog = pin!(gate.reserve(CALLER, heavy, &limit));
-    let mut other = pin!(gate.reserve(OTHER, heavy, &limit));
-    assert!(backlog.as_mut().now_or_never().is_none() && other.as_mut().now_or_never().is_none());
+async fn backlog_of_a_team_with_many_tokens_leaves_a_whole_share_to_another_team() {
+    let (gate, limit) = (new_gate(Limits::default()), deadline(LONG));
+    let costs: Vec<_> = (0..20)
+        .map(|number| Cost {
+            caller: token(number),
+            ..cost_us(50_000)
+        })
+        .collect();
+    let mut backlog: Vec<_> = costs.iter().map(|cost| Box::pin(gate.reserve(cost, &limit))).collect();
+    let running: Vec<_> = backlog.iter_mut().filter_map(|it| it.as_mut().now_or_never()).collect();
+    assert_eq!((running.len(), fill(&gate, OTHER, cost_us(2_000)).len()), (1, 25));
+}
+
+#[tokio::test(start_paused = true)]
+async fn third_team_gets_a_whole_share_before_the_backlogs_of_two_teams() {
+    let (gate, limit, full) = (new_gate(Limits::default()), deadline(LONG), cost_us(50_000));
+    let [first, _second] = [CALLER, OTHER].map(|caller| fill(&gate, caller, full));
+    let small = sent_by(token(1), cost_us(2_000));
+    let costs = [&full; 3].into_iter().chain([&small; 30]);
+    let mut waiting: Vec<_> = costs
+        .map(|cost| Box::pin(tokio::task::unconstrained(gate.reserve(cost, &limit))))
+        .collect();
+    assert!(waiting.iter_mut().all(|it| it.now_or_never().is_none()));
+    drop(first);
+    let admitted: Vec<_> = waiting.iter_mut().filter_map(|it| it.as_mut().now_or_never()).collect();
+    assert_eq!(admitted.len(), 25);
+}
+
+#[tokio::test(start_paused = true)]
+async fn backlog_is_charged_less_when_its_correction_has_fallen() {
+    let (gate, limit, cost) = (new_gate(Limits::default()), deadline(LONG), cost_us(2_000));
+    let running = fill(&gate, CALLER, cost);
+    (0..300).for_each(|_| running[0].record(Duration::from_millis(20)));
+    let mut backlog: Vec<_> = (0..9).map(|_| Box::pin(gate.reserve(&cost, &limit))).collect();
+    assert!(backlog.iter_mut().all(|it| it.now_or_never().is_none()));
+    (0..300).for_each(|_| running[0].record(Duration::ZERO));
     drop(running);
-    assert!(other.await.is_ok());
+    let admitted: Vec<_> = backlog.iter_mut().filter_map(|it| it.as_mut().now_or_never()).collect();
+    assert_eq!(admitted.len(), 9);
 }
 
 #[tokio::test(start_paused = true)]
 async fn measurements_raise_the_cost_for_one_caller_until_its_commands_are_cheap_again() {
-    let (gate, cost) = (Gate::new(Limits::default()), cost_us(100));
+    let (gate, cost) = (new_gate(Limits::default()), cost_us(100));
     let measure = |micros| {
         let reservation = fill(&gate, CALLER, cost).swap_remove(0);
         (0..300).for_each(|_| reservation.record(Duration::from_micros(micros)));
@@ -222,9 +247,9 @@ async fn measurements_raise_the_cost_for_one_caller_until_its_commands_are_cheap
 
 #[tokio::test(start_paused = true)]
 async fn measurements_apply_to_commands_that_wait_already() {
-    let (gate, limit, cost) = (Gate::new(Limits::default()), deadline(LONG), cost_us(100));
+    let (gate, limit, cost) = (new_gate(Limits::default()), deadline(LONG), cost_us(100));
     let running = fill(&gate, CALLER, cost);
-    let mut backlog: Vec<_> = (0..9).map(|_| Box::pin(gate.reserve(CALLER, cost, &limit))).collect();
+    let mut backlog: Vec<_> = (0..9).map(|_| Box::pin(gate.reserve(&cost, &limit))).collect();
     assert!(backlog.iter_mut().all(|it| it.now_or_never().is_none()));
     for reservation in running {
         reservation.record(Duration::from_millis(20));
@@ -235,10 +260,10 @@ async fn measurements_apply_to_commands_that_wait_already() {
 
 #[tokio::test(start_paused = true)]
 async fn command_is_counted_and_measured_after_its_writer_has_given_up() {
-    let (gate, limit, cost) = (Gate::new(Limits::default()), deadline(LONG), cost_us(100));
+    let (gate, limit, cost) = (new_gate(Limits::default()), deadline(LONG), cost_us(100));
     let ((script, _), tasks) = (ScriptedConsensus::new(Some(1)), Tasks::new(Handle::current()));
     let (route, release) = (Route::start(script.clone(), &tasks), script.hold_next_batch());
-    let submission = Submission::reserved(Bytes::new(), gate.reserve(CALLER, cost, &limit).await.unwrap());
+    let submission = Submission::reserved(Bytes::new(), gate.reserve(&cost, &limit).await.unwrap());
     let short = deadline(Duration::from_millis(5));
     let result = route.propose(submission, Retry::NotIdempotent, &short).await;
     assert!(matches!(result, Err(Error::OutcomeUnknown { .. })), "{result:?}");
@@ -260,7 +285,7 @@ fn command_length_limit_is_exact() {
     let command = register(0);
     let len = command.encode().unwrap().len();
     let gate = |command_len_max| {
-        Gate::new(Limits {
+        new_gate(Limits {
             command_len_max,
             ..Limits::default()
         })
@@ -271,4 +296,20 @@ fn command_length_limit_is_exact() {
         gate(max).encode(&command, Authorization::default()),
         Err(Error::TooLarge { len, max })
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn late_voter_slows_costly_commands_for_a_limited_time() {
+    let (is_late, limit) = (watch::Sender::new(true), deadline(LONG));
+    let gate = Gate::new(Limits::default(), is_late.subscribe());
+    for (micros, wait_ms) in [(100, 0), (500, 8), (50_000, 800)] {
+        let started = tokio::time::Instant::now();
+        gate.reserve(&cost_us(micros), &limit).await.unwrap();
+        assert_eq!(started.elapsed(), Duration::from_millis(wait_ms));
+    }
+    let cost = cost_us(50_000);
+    let mut waiting = pin!(gate.reserve(&cost, &limit));
+    assert!(waiting.as_mut().now_or_never().is_none());
+    is_late.send_replace(false);
+    assert!(waiting.now_or_never().is_some());
 }

@@ -80,15 +80,6 @@ impl Packer {
     }
 }
 
-// === impl PackedBatch ===
-
-impl PackedBatch {
-    /// The largest number of entries that are in flight at a time.
-    pub(crate) fn entries_in_flight_max(&self) -> usize {
-        self.waves.iter().map(Vec::len).max().unwrap_or(0)
-    }
-}
-
 // === impl Wave ===
 
 impl Wave {

@@ -76,9 +76,6 @@ impl CallerRegistry {
         let (accepted, without_capacity) = self.reject_without_capacity(accepted, request_key, &deadline).await?;
         refused.extend(without_capacity);
         let packed = self.pack(accepted, request_key)?;
-        let _permit = gate
-            .enter(self.caller_key(), packed.entries_in_flight_max(), &deadline)
-            .await?;
         let audit = audit
             .begin(&self.caller, clock.wall_ms(), || targets, &deadline)
             .await?;

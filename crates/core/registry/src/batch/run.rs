@@ -87,7 +87,7 @@ impl BatchRun {
             .into_iter()
             .map(|(position, len)| (position, Err(Error::TooLarge { len, max })));
         self.outcomes.extend(too_large);
-        let mut blocked_by = None;
+        let (is_only_entry, mut blocked_by) = (waves.iter().flatten().count() == 1, None);
         for wave in waves {
             if let Some(error) = &blocked_by {
                 let skipped = wave.into_iter().flatten();
@@ -95,7 +95,9 @@ impl BatchRun {
                     .extend(skipped.map(|(position, _)| (position, Err(skipped_after(error)))));
                 continue;
             }
-            let proposed = wave.into_iter().map(|entry| context.propose(entry, access));
+            let proposed = wave
+                .into_iter()
+                .map(|entry| context.propose(entry, access, is_only_entry));
             blocked_by = self.record_wave(join_all(proposed).await);
         }
         self
@@ -133,14 +135,14 @@ impl BatchRun {
 
 impl<Q: ConsensusApi, A: AuthorizeItems> BatchContext<'_, Q, A> {
     /// Proposes an entry with its authorization. If that is outdated, authorizes its items again.
-    async fn propose(&self, mut items: Entry, mut access: Authorization) -> EntryResult {
+    async fn propose(&self, mut items: Entry, mut access: Authorization, is_only_entry: bool) -> EntryResult {
         let mut refused = BatchOutcomes::new();
         loop {
             let positions: Vec<_> = items.iter().map(|(position, _)| *position).collect();
             // Only the bytes stay during the wait, so that the next request reuses the memory of the items.
             let command = self.encode(items, access);
             let mut applied = match command.clone() {
-                Ok((bytes, cost)) => self.propose_command(bytes, cost).await,
+                Ok((bytes, cost)) => self.propose_command(bytes, &cost, is_only_entry).await,
                 Err(error) => Err(error),
             };
             if matches!(&applied, Ok(applied) if applied.outcome == ACCESS_NARROWED)
@@ -167,12 +169,16 @@ impl<Q: ConsensusApi, A: AuthorizeItems> BatchContext<'_, Q, A> {
         let key = self.request_key;
         let command = Command::Batch { key, items };
         let bytes = self.gate.encode(&command, access)?;
-        let cost = Cost::of(&command, bytes.len(), &self.consensus.view());
+        let cost = Cost::of(self.caller, &command, bytes.len(), &self.consensus.view());
         Ok((bytes, cost))
     }
 
-    async fn propose_command(&self, command: Bytes, cost: Cost) -> Result<Applied, Error> {
-        let reservation = self.gate.reserve(self.caller, cost, self.deadline).await?;
+    async fn propose_command(&self, command: Bytes, cost: &Cost, is_only_entry: bool) -> Result<Applied, Error> {
+        let (_permit, reservation) = if is_only_entry {
+            self.gate.admit(cost, self.deadline).await?
+        } else {
+            (None, self.gate.reserve(cost, self.deadline).await?)
+        };
         let submission = Submission::reserved(command, reservation);
         let retry = self.request_key.map_or(Retry::NotIdempotent, |_| Retry::Idempotent);
         self.route.propose(submission, retry, self.deadline).await

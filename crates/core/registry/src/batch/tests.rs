@@ -15,7 +15,7 @@ use crate::{
     CallerKey, Limits,
     admission::{Cost, Gate},
     route::Route,
-    testing::{ScriptedConsensus, deadline},
+    testing::{ScriptedConsensus, deadline, new_gate},
 };
 
 /// The authorization of items that are authorized again.
@@ -119,7 +119,7 @@ fn item_that_fits_no_entry_is_reported_as_too_large() {
     let packed = Packer::new(None, 4_000).unwrap().pack(items);
     assert_eq!(packed.too_large, [(1, len)]);
     assert_eq!(packed.waves.len(), 1);
-    assert_eq!(packed.entries_in_flight_max(), 1);
+    assert_eq!(packed.waves[0].len(), 1);
     let positions: Vec<_> = packed.waves[0][0].iter().map(|(position, _)| *position).collect();
     assert_eq!(positions, [0, 2]);
 }
@@ -128,13 +128,13 @@ fn item_that_fits_no_entry_is_reported_as_too_large() {
 fn writes_of_one_instance_are_proposed_sequentially() {
     let items = placed((0..1_000).map(|_| deregister(1)).collect());
     let packed = Packer::new(None, LOG_ENTRY_LEN_MAX).unwrap().pack(items);
-    assert_eq!((packed.waves.len(), packed.entries_in_flight_max()), (1_000, 1));
+    assert_eq!(packed.waves.iter().map(Vec::len).collect::<Vec<_>>(), [1; 1_000]);
 }
 
 #[test]
 fn empty_batch_has_no_entries() {
     let packed = Packer::new(None, LOG_ENTRY_LEN_MAX).unwrap().pack([]);
-    assert_eq!((packed.waves.len(), packed.entries_in_flight_max()), (0, 0));
+    assert!(packed.waves.is_empty());
 }
 
 #[test]
@@ -207,7 +207,7 @@ fn denied() -> Error {
 }
 
 async fn run(script: &ScriptedConsensus, packed: PackedBatch, request_key: Option<RequestKey>) -> BatchRun {
-    run_with(&Gate::new(Limits::default()), script, packed, request_key).await
+    run_with(&new_gate(Limits::default()), script, packed, request_key).await
 }
 
 async fn run_with(
@@ -262,10 +262,15 @@ async fn all_entries_are_applied_and_the_last_revision_is_returned() {
 #[tokio::test(start_paused = true)]
 async fn batch_is_not_started_while_others_use_the_whole_limit() {
     let (script, _) = ScriptedConsensus::new(Some(1));
-    let gate = Gate::new(Limits::default());
+    let gate = new_gate(Limits::default());
     let limit = deadline(Duration::from_secs(1));
-    let others = Cost::of(&Command::Mutate(deregister(0)), 512 << 10, &State::default());
-    let _reservation = gate.reserve(CallerKey::Unknown, others, &limit).await.unwrap();
+    let others = Cost::of(
+        CallerKey::Unknown,
+        &Command::Mutate(deregister(0)),
+        512 << 10,
+        &State::default(),
+    );
+    let _reservation = gate.reserve(&others, &limit).await.unwrap();
     let BatchRun { outcomes, .. } = run_with(&gate, &script, two_waves(), None).await;
     assert!(
         outcomes

@@ -244,8 +244,8 @@ impl CallerRegistry {
             self.check_capacity(key, deadline).await?;
         }
         let encoded = gate.encode(command, access)?;
-        let cost = Cost::of(command, encoded.len(), &self.shared.consensus.view());
-        let (_permit, reservation) = gate.admit(self.caller_key(), cost, deadline).await?;
+        let cost = Cost::of(self.caller_key(), command, encoded.len(), &self.shared.consensus.view());
+        let (_permit, reservation) = gate.admit(&cost, deadline).await?;
         let submission = Submission::reserved(encoded, reservation);
         let target = || vec![target_of(command)];
         let audit = audit.begin(&self.caller, clock.wall_ms(), target, deadline).await?;

@@ -362,8 +362,13 @@ impl CallerRegistry {
             let encoded = command.encode().map_err(|it| Error::Internal {
                 problem: it.to_string(),
             })?;
-            let cost = Cost::of(&command, encoded.len(), &self.shared.consensus.view());
-            let (_permit, reservation) = self.shared.gate.admit(self.caller_key(), cost, &deadline).await?;
+            let cost = Cost::of(
+                self.caller_key(),
+                &command,
+                encoded.len(),
+                &self.shared.consensus.view(),
+            );
+            let (_permit, reservation) = self.shared.gate.admit(&cost, &deadline).await?;
             let submission = Submission::reserved(encoded, reservation);
             let applied = self
                 .shared

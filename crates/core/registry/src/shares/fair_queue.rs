@@ -30,6 +30,8 @@ enum CallerShare {
     WhileBusy(usize),
     /// A multiple of the capacity that remains free.
     OfFree,
+    /// This much, whether or not other callers use the queue.
+    Fixed(usize),
 }
 
 #[derive(Debug)]
@@ -85,6 +87,11 @@ impl FairQueue {
         Self::with_reserve(caller_max + caller_max.div_ceil(FREE_MULTIPLE))
     }
 
+    /// A queue for each caller, without a common limit.
+    pub(crate) fn for_each_caller(caller_max: usize) -> Self {
+        Self::with_share(usize::MAX, CallerShare::Fixed(caller_max))
+    }
+
     fn with_share(capacity: usize, share: CallerShare) -> Self {
         let state = State {
             free: capacity,
@@ -125,6 +132,11 @@ impl FairQueue {
         (admission, admitted)
     }
 
+    /// The capacity that the admitted operations of a caller use.
+    pub(crate) fn used_by(&self, caller: CallerKey) -> usize {
+        self.state().callers.get(&caller).map_or(0, |it| it.used)
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -163,6 +175,7 @@ impl State {
             let used_max = match share {
                 CallerShare::WhileBusy(busy_max) if is_shared => busy_max,
                 CallerShare::WhileBusy(_) => usize::MAX,
+                CallerShare::Fixed(caller_max) => caller_max,
                 CallerShare::OfFree => self.free.saturating_sub(amount) * FREE_MULTIPLE,
             };
             if state.used > 0 && state.used + amount > used_max {
@@ -208,11 +221,25 @@ impl State {
 
 // === impl Admission ===
 
+impl Admission {
+    /// Returns the capacity above `amount` to the queue. Keeps at least 1, by which the queue knows of the operation.
+    pub(crate) fn shrink_to(&mut self, amount: usize) {
+        if let surplus @ 1.. = self.amount.saturating_sub(amount.max(1)) {
+            self.amount -= surplus;
+            self.release(surplus);
+        }
+    }
+
+    fn release(&self, amount: usize) {
+        let mut state = self.queue.state();
+        state.remove(self.caller, self.place, amount);
+        state.admit(self.queue.share);
+    }
+}
+
 impl Drop for Admission {
     fn drop(&mut self) {
-        let mut state = self.queue.state();
-        state.remove(self.caller, self.place, self.amount);
-        state.admit(self.queue.share);
+        self.release(self.amount);
     }
 }
 

@@ -6,15 +6,16 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use quorate_model::{
-    AnyOverrideTarget, GuardScope, InstanceKey, InstanceSpec, LeaseId, Metadata, ServiceKey,
-    keys::{self, Key, KeyScope, TransactionParts},
-    traffic::Scale,
+    AnyOverrideTarget, GuardScope, Health, InstanceId, InstanceKey, InstanceSpec, LeaseId, Metadata, ServiceKey,
+    Verdict,
+    keys::{self, Key, KeyScope, PackedEntry, TransactionParts, limits::VALUE_LEN_MAX},
+    traffic::{ExactWeights, Scale},
 };
 
 use super::State;
 use crate::{
-    Command, ConsulCommand, CopyWrite, LeaseRecord, Mutation, Operation, Verb, Verbs,
-    traffic::{NODES, may_state_weights},
+    Command, ConsulCommand, CopyWrite, LeaseRecord, Mutation, Operation, Service, Verb, Verbs,
+    traffic::{NODES, stated_weights, states_maintenance},
 };
 
 /// The write of an instance, a check, a key or a lease.
@@ -23,26 +24,35 @@ const WRITE: Duration = Duration::from_micros(20);
 /// A byte of an instance or a value, which is copied and hashed.
 const BYTE: Duration = Duration::from_nanos(2);
 
+/// An instance that is counted for the minimum of its service.
+const COUNTED: Duration = Duration::from_nanos(100);
+
 /// An instance that is examined, and that changes only in rare cases such as a failover.
 const EXAMINED: Duration = Duration::from_nanos(500);
 
-/// An instance whose effective state changes.
+/// An instance whose effective state changes, or a session whose checks are examined.
 const AFFECTED: Duration = Duration::from_micros(3);
+
+/// A key or a version below the prefix of an operation.
+const BELOW_PREFIX: Duration = Duration::from_micros(10);
 
 /// The compilation of the regular expression of a prepared query.
 const QUERY: Duration = Duration::from_millis(1);
 
-/// The deletion of a prefix. Counting its keys would take nearly as long.
-const PREFIX: Duration = Duration::from_millis(12);
+/// An operation on an empty prefix. Earlier commands in flight may fill the prefix.
+const PREFIX: Duration = Duration::from_micros(500);
 
-/// A command that examines as many objects as an entry may.
+/// A command that examines as many objects as an entry may. An estimate stops counting at this time, to stay cheap.
 const FULL_ENTRY: Duration = Duration::from_millis(50);
 
-/// The instances of nodes that an estimate counts: those of a full entry.
-const ON_NODES_MAX: usize = 16_384;
+/// The instances that a node is assumed to have until the first failure of a node builds the index of all nodes.
+const ON_UNINDEXED_NODE: usize = 1_024;
 
-/// The instances that a node is assumed to have until a node has failed, which builds the index of all nodes.
-const ON_UNINDEXED_NODE: usize = 256;
+/// A change of all instances of a smaller service costs a few writes, so its weights are not parsed.
+const LARGE_SERVICE_MIN: usize = 32;
+
+/// The serving instances above the minimum with which no failover is expected before a command is applied.
+const FAILOVER_MARGIN: usize = 256;
 
 /// The sum of the parts of a command.
 struct Estimate<'a> {
@@ -50,7 +60,6 @@ struct Estimate<'a> {
     time: Duration,
     /// The time for each instance of these services. An entry visits a service once, however many items it has.
     services: BTreeMap<ServiceKey, Duration>,
-    on_nodes: usize,
 }
 
 // === impl State ===
@@ -62,13 +71,11 @@ impl State {
             state: self,
             time: Duration::ZERO,
             services: BTreeMap::new(),
-            on_nodes: 0,
         };
         estimate.add_command(command);
         for (key, each) in std::mem::take(&mut estimate.services) {
             estimate.add(self.catalog.service(&key).map_or(0, |it| it.len()), each);
         }
-        estimate.add(estimate.on_nodes, AFFECTED);
         estimate.time.max(WRITE)
     }
 }
@@ -79,6 +86,11 @@ impl Estimate<'_> {
     fn add(&mut self, count: usize, each: Duration) {
         let time = each.saturating_mul(u32::try_from(count).unwrap_or(u32::MAX));
         self.time = self.time.saturating_add(time);
+    }
+
+    fn add_each<T>(&mut self, objects: impl Iterator<Item = T>, each: Duration) {
+        let room = FULL_ENTRY.saturating_sub(self.time).as_nanos() / each.as_nanos();
+        self.add(objects.take(usize::try_from(room).unwrap_or(usize::MAX)).count(), each);
     }
 
     fn add_command(&mut self, command: &Command) {
@@ -135,53 +147,96 @@ impl Estimate<'_> {
 
     fn add_mutation(&mut self, mutation: &Mutation) {
         let key = mutation.key();
+        if key.service_key() == *NODES && (self.state.traffic.impaired.contains_key(&key.id) || may_impair(mutation)) {
+            self.add_node(&key.id);
+        }
         match mutation {
-            Mutation::Register { spec, .. } => return self.add_instance(key, Some(spec)),
-            Mutation::Update { patch, .. } => self.add_weights(key, patch.metadata.as_ref()),
+            Mutation::Register { spec, .. } => self.add_new_spec(key, spec),
+            Mutation::Update { patch, .. } => patch.metadata.iter().for_each(|it| self.add_new_metadata(key, it)),
             Mutation::SetAvailability { generation: None, .. } => self.add_minimum(key),
             Mutation::SetAvailability { .. }
             | Mutation::ForceAvailability { .. }
             | Mutation::Deregister { .. }
             | Mutation::ReportCheck { .. } => {}
         }
-        self.add_instance(key, None);
+        self.add_instance(key);
     }
 
-    /// Adds the change of an instance, and its effects on other instances.
-    fn add_instance(&mut self, key: &InstanceKey, new: Option<&InstanceSpec>) {
-        let (state, service_key) = (self.state, key.service_key());
-        let service = state.catalog.service(&service_key);
-        let stored = service.and_then(|it| it.get(&key.id));
+    /// Adds any change of an instance, with its effects on its service and on sessions.
+    fn add_instance(&mut self, key: &InstanceKey) {
+        let state = self.state;
         self.add(1, WRITE);
-        for spec in stored.map(|it| it.spec()).into_iter().chain(new) {
-            self.add(spec.checks().iter().count(), WRITE);
-            self.add(spec.encoded_len(), BYTE);
+        let Some(service) = state.catalog.service(&key.service_key()) else {
+            return;
+        };
+        if service.has_standby() || service.has_demoted() {
+            self.add_failover(service);
         }
-        self.add_weights(key, new.map(InstanceSpec::metadata));
-        if service_key == *NODES {
-            let count = state
-                .traffic
-                .count_on(&key.id, ON_NODES_MAX.saturating_sub(self.on_nodes));
-            self.on_nodes += count.unwrap_or(state.instance_count().min(ON_UNINDEXED_NODE));
+        // The scale is found at the first instance that needs it.
+        if state
+            .traffic
+            .coarsest(service.key())
+            .is_some_and(|(_, count)| 2 * count < service.len())
+        {
+            self.add_service(service.key().clone(), EXAMINED);
         }
-        let oversized = state.traffic.oversized.get_next(&(service_key.clone(), Scale::Fine));
-        let may_change_scale = oversized.is_some_and(|((next, _), _)| *next == service_key)
-            || stored.is_some_and(|it| it.traffic().weights.is_some());
-        if may_change_scale || service.is_some_and(|it| it.has_standby() || it.has_demoted()) {
-            self.add_service(service_key, EXAMINED);
+        if let Some(stored) = service.get(&key.id) {
+            self.add_spec(stored.spec());
+            self.add_weights(service, stored.traffic().weights);
+            self.add_each(state.leases().sessions().depending_on(key), AFFECTED);
         }
     }
 
-    /// One large weight changes the scale of all weights of its service.
-    fn add_weights(&mut self, key: &InstanceKey, metadata: Option<&Metadata>) {
-        if metadata.is_some_and(may_state_weights) {
-            self.add_service(key.service_key(), EXAMINED);
+    fn add_spec(&mut self, spec: &InstanceSpec) {
+        self.add(spec.checks().iter().count(), WRITE);
+        self.add(spec.encoded_len(), BYTE);
+    }
+
+    fn add_new_spec(&mut self, key: &InstanceKey, spec: &InstanceSpec) {
+        self.add_spec(spec);
+        self.add_new_metadata(key, spec.metadata());
+    }
+
+    fn add_new_metadata(&mut self, key: &InstanceKey, metadata: &Metadata) {
+        let service = self.state.catalog.service(&key.service_key());
+        if let Some(service) = service.filter(|it| it.len() >= LARGE_SERVICE_MIN) {
+            self.add_weights(service, stated_weights(metadata));
+        }
+    }
+
+    /// The largest weight of a service decides the scale of all its weights.
+    fn add_weights(&mut self, service: &Service, weights: Option<ExactWeights>) {
+        let Some(weights) = weights else { return };
+        let needed = Scale::fitting(weights.at(Health::Passing).max(weights.at(Health::Warning)));
+        let (coarsest, count) = self.state.traffic.coarsest(service.key()).unwrap_or((Scale::Fine, 0));
+        if needed > coarsest || needed == coarsest && count == 1 {
+            self.add_service(service.key().clone(), AFFECTED);
+        }
+    }
+
+    fn add_failover(&mut self, service: &Service) {
+        let (state, key) = (self.state, service.key());
+        let is_near = service.serving() <= usize::from(state.min_available(key).get()) + FAILOVER_MARGIN;
+        if is_near || !state.overrides.of_service(key).is_empty() {
+            self.add_service(key.clone(), EXAMINED);
+        }
+    }
+
+    /// Adds the instances on a node. A host name has lost its letter case.
+    fn add_node(&mut self, node: &InstanceId) {
+        let state = self.state;
+        let host: Option<InstanceId> = node.as_str().to_ascii_lowercase().parse().ok();
+        for id in host.iter().filter(|host| *host != node).chain([node]) {
+            match state.traffic.indexed_on(id) {
+                Some(instances) => self.add_each(instances, AFFECTED),
+                None => self.add(state.instance_count().min(ON_UNINDEXED_NODE), AFFECTED),
+            }
         }
     }
 
     fn add_minimum(&mut self, key: &InstanceKey) {
         if self.state.min_available(&key.service_key()).is_set() {
-            self.add_service(key.service_key(), EXAMINED);
+            self.add_service(key.service_key(), COUNTED);
         }
     }
 
@@ -193,7 +248,7 @@ impl Estimate<'_> {
     fn add_override(&mut self, target: &AnyOverrideTarget) {
         if let Some(key) = target.instance() {
             self.add_minimum(key);
-            self.add_instance(key, None);
+            self.add_instance(key);
         } else if let Some(service) = target.service_key() {
             self.add_service(service, AFFECTED);
         } else {
@@ -208,35 +263,45 @@ impl Estimate<'_> {
                 service: change.service.clone(),
                 id: change.id.clone(),
             };
-            self.add_instance(&key, change.spec.as_ref());
-            if write.origin.standby {
-                self.add_service(key.service_key(), EXAMINED);
+            self.add_instance(&key);
+            change.spec.iter().for_each(|spec| self.add_new_spec(&key, spec));
+            if write.origin.standby
+                && let Some(service) = self.state.catalog.service(&key.service_key())
+            {
+                self.add_failover(service);
             }
         }
     }
 
-    /// Adds the change of all instances and keys of a lease. Stops at a full entry, so that the estimate stays cheap.
+    /// Adds the change of all instances and keys of a lease.
     fn add_lease(&mut self, id: LeaseId) {
         let state = self.state;
         self.add(state.lease(id).map_or(0, LeaseRecord::key_count), WRITE);
         if self.time < FULL_ENTRY {
-            state.lease_instances(id).for_each(|key| self.add_instance(&key, None));
+            state.lease_instances(id).for_each(|key| self.add_instance(&key));
         }
     }
 
     fn add_transaction(&mut self, transaction: &TransactionParts) {
+        let store = self.state.keys();
+        // The time depends on earlier versions, and finding them costs as much as the rollback.
         self.add(transaction.rolls_prefix_back().into(), FULL_ENTRY);
         for operation in &transaction.operations {
             let scope = KeyScope::new(transaction.namespace.clone(), operation.range());
+            let mut may_break = transaction.force;
             match operation {
-                _ if scope.range.is_prefix() => self.add(1, PREFIX),
-                keys::Operation::Break(_) | keys::Operation::Delete(_) => self.add_key(&scope.first(), true),
+                keys::Operation::Rollback { .. } => self.add(VALUE_LEN_MAX, BYTE),
+                keys::Operation::Purge(_) => self.add_each(store.history_of(&scope), BELOW_PREFIX),
+                keys::Operation::Break(_) | keys::Operation::Delete(_) => may_break = true,
                 keys::Operation::Put { .. }
-                | keys::Operation::Rollback { .. }
-                | keys::Operation::Purge(_)
                 | keys::Operation::Acquire { .. }
                 | keys::Operation::Release { .. }
-                | keys::Operation::SetHistoryDepth { .. } => self.add_key(&scope.first(), transaction.force),
+                | keys::Operation::SetHistoryDepth { .. } => {}
+            }
+            if scope.range.is_prefix() {
+                self.add_prefix(&scope);
+            } else {
+                self.add_key(&scope.first(), may_break);
             }
         }
     }
@@ -245,19 +310,48 @@ impl Estimate<'_> {
         for verb in &verbs.verbs {
             match verb {
                 Verb::Key(..) => self.add_key(&verb.scope().first(), false),
-                Verb::GetTree(_) => self.add(1, PREFIX),
-                Verb::DeleteTree(_) => self.add(1, FULL_ENTRY),
+                Verb::GetTree(_) | Verb::DeleteTree(_) => self.add_prefix(&verb.scope()),
             }
         }
     }
 
-    /// Breaking a lock frees all keys of its lease.
+    fn add_prefix(&mut self, scope: &KeyScope) {
+        self.add(1, PREFIX);
+        for stored in self.state.keys().list(scope, None) {
+            if self.time >= FULL_ENTRY {
+                break;
+            }
+            self.add(1, BELOW_PREFIX);
+            self.add_stored_key(stored, true);
+        }
+    }
+
     fn add_key(&mut self, key: &Key, may_break: bool) {
         self.add(1, WRITE);
-        let Some(stored) = self.state.keys.get(key) else { return };
+        if let Some(stored) = self.state.keys().get(key) {
+            self.add_stored_key(stored, may_break);
+        }
+    }
+
+    /// Breaking a lock frees all keys of its lease.
+    fn add_stored_key(&mut self, stored: &PackedEntry, may_break: bool) {
         self.add(stored.size(), BYTE);
         if let Some(holder) = stored.holder().filter(|_| may_break) {
             self.add_lease(holder.lease);
         }
+    }
+}
+
+/// Whether a mutation of its record can make a healthy node warn or fail.
+fn may_impair(mutation: &Mutation) -> bool {
+    match mutation {
+        Mutation::Register { spec, .. } => {
+            let mut initial = (0..spec.checks().iter().count()).map(|index| spec.checks().options(index).initial);
+            initial.any(|it| it != Some(Verdict::Passing)) || states_maintenance(spec.metadata())
+        }
+        Mutation::Update { patch, .. } => patch.metadata.as_ref().is_some_and(states_maintenance),
+        Mutation::ReportCheck { verdict, .. } => *verdict != Verdict::Passing,
+        Mutation::SetAvailability { .. } | Mutation::ForceAvailability { .. } => true,
+        Mutation::Deregister { .. } => false,
     }
 }

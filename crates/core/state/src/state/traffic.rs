@@ -168,15 +168,10 @@ impl State {
 
     /// The scale that the largest weight in effect needs, unless that is the fine scale.
     fn coarse_scale(&self, key: &ServiceKey) -> Option<Scale> {
-        let present = self
-            .traffic
-            .oversized
-            .range((key.clone(), Scale::Fine)..)
-            .map(|(entry, _)| entry);
-        let (_, coarsest) = present.take_while(|(service, _)| service == key).last()?;
+        let (coarsest, _) = self.traffic.coarsest(key)?;
         let (states, mut scale) = (self.effective_states(key), Scale::Fine);
         for instance in self.catalog.service(key)?.instances() {
-            if scale == *coarsest {
+            if scale == coarsest {
                 break;
             }
             let is_in_effect =

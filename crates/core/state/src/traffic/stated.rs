@@ -53,25 +53,40 @@ struct ConsulWeights {
     warning: u16,
 }
 
-/// Whether the metadata may contain weights. Cheaper than parsing it.
-pub(crate) fn may_state_weights(metadata: &Metadata) -> bool {
-    let attributes = metadata.get(&ATTRIBUTES);
-    metadata.get(&WEIGHTS).is_some() || attributes.is_some_and(|it| it.as_str().contains("weights"))
+fn consul_attributes(metadata: &Metadata) -> Option<ConsulAttributes> {
+    serde_json::from_str(metadata.get(&ATTRIBUTES)?.as_str()).ok()
+}
+
+fn exact_weights(metadata: &Metadata, of_consul: Option<ConsulWeights>) -> Option<ExactWeights> {
+    let of_consul = of_consul.map(|it| ExactWeights::of_consul(it.passing, it.warning));
+    metadata
+        .get(&WEIGHTS)
+        .and_then(|it| it.as_str().parse().ok())
+        .or(of_consul)
+}
+
+/// The weights in the metadata of an instance.
+pub(crate) fn stated_weights(metadata: &Metadata) -> Option<ExactWeights> {
+    exact_weights(metadata, consul_attributes(metadata).and_then(|it| it.weights))
+}
+
+/// Whether the metadata of an instance records a maintenance.
+pub(crate) fn states_maintenance(metadata: &Metadata) -> bool {
+    consul_attributes(metadata).is_some_and(|it| it.maintenance.is_some())
 }
 
 /// The properties that follow from the registration alone. Invalid texts state nothing.
 pub(super) fn traffic(instance: &Instance, level: FeatureLevel) -> Traffic {
     let spec = instance.spec();
     let text = |key: &MetadataKey| Some(spec.metadata().get(key)?.as_str());
-    let consul: Option<ConsulAttributes> = text(&ATTRIBUTES).and_then(|text| serde_json::from_str(text).ok());
+    let consul = consul_attributes(spec.metadata());
     let version = text(&VERSION).filter(|_| consul.is_some() && spec.version().is_none());
     let ConsulAttributes {
         has_no_port,
         maintenance,
         weights,
     } = consul.unwrap_or_default();
-    let weights = weights.map(|it| ExactWeights::of_consul(it.passing, it.warning));
-    let weights = text(&WEIGHTS).and_then(|text| text.parse().ok()).or(weights);
+    let weights = exact_weights(spec.metadata(), weights);
     let registered = ExactWeights::constant(spec.weight().get().into());
     let mut traffic = Traffic {
         // Another API may have changed the weight or the port since.

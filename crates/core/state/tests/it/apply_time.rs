@@ -6,6 +6,7 @@ use quorate_state::Command;
 use crate::{
     copies,
     governance::{set_minimum, set_version},
+    keys::{self, consul},
     samples::{
         Node, batch, deregister, drain, grant, parts, raise_guard, register, register_with_lease, revoke, set_override,
         spec, web_scope, zone_out_target,
@@ -22,14 +23,18 @@ fn writes(node: &Node, command: &Command) -> f64 {
 #[test]
 fn size_of_a_service_counts_only_for_commands_that_examine_the_service() {
     let mut large = Node::at_level(FeatureLevel::TRAFFIC);
-    for id in 0..500 {
+    for id in 0..2_000 {
         large.apply(&register(&id.to_string(), spec(parts(80))));
     }
     let plain = || register("0", spec(parts(81)));
-    for command in [plain(), deregister("0", None), drain("0", 500)] {
+    for command in [
+        plain(),
+        register_in_consul("a:1", 5),
+        deregister("0", None),
+        drain("0", 500),
+    ] {
         assert!(writes(&large, &command) < 2.0, "{command:?}");
     }
-    let standby = || copies::write("east", true, &[("east.1", 80)]);
     for (setup, command) in [
         (plain(), set_version("1", VersionEffect::Disable, 0, true)),
         (plain(), set_override(zone_out_target(Some("web"), "a"), 0)),
@@ -37,10 +42,8 @@ fn size_of_a_service_counts_only_for_commands_that_examine_the_service() {
         (plain(), raise_guard(web_scope(), 1_000)),
         (plain(), set_minimum("web", 1)),
         (plain(), register_in_consul("a:1", 10_000)),
-        (plain(), standby()),
         (set_minimum("web", 1), drain("0", 500)),
         (register_in_consul("a:1", 10_000), plain()),
-        (standby(), plain()),
     ] {
         let mut node = Node {
             state: large.state.clone(),
@@ -69,8 +72,43 @@ fn lease_and_node_count_with_their_instances() {
         node.apply(&register_in_consul(&format!("a:{id}"), 1));
     }
     assert!(writes(&node, &revoke(lease)) > 200.0);
+    assert!(writes(&node, &set_node("a", Verdict::Passing)) < 3.0);
     assert!(writes(&node, &set_node("a", Verdict::Critical)) > 20.0);
     node.apply(&set_node("a", Verdict::Critical));
     assert!(writes(&node, &set_node("a", Verdict::Passing)) > 20.0);
+    assert!(writes(&node, &set_node("A", Verdict::Critical)) > 20.0);
     assert!(writes(&node, &set_node("empty", Verdict::Critical)) < 3.0);
+}
+
+#[test]
+fn standby_copies_count_only_near_a_failover() {
+    let mut node = Node::at_level(FeatureLevel::TRAFFIC);
+    node.apply(&copies::write("east", true, &[("east.1", 80)]));
+    for (ids, is_near) in [(0..200, true), (200..400, false)] {
+        for id in ids {
+            node.apply(&register(&id.to_string(), spec(parts(80))));
+        }
+        assert_eq!(writes(&node, &deregister("0", None)) > 2.0, is_near);
+    }
+}
+
+#[test]
+fn instance_counts_with_the_sessions_that_depend_on_it() {
+    let mut node = Node::at_level(FeatureLevel::TRAFFIC);
+    node.apply(&consul::register_checked());
+    let alone = writes(&node, &consul::register_checked());
+    for nonce in 1..200 {
+        node.apply(&consul::create(nonce, consul::dependent_session(), 0));
+    }
+    assert!(writes(&node, &consul::register_checked()) > alone + 20.0);
+}
+
+#[test]
+fn prefix_counts_with_its_keys() {
+    let mut node = Node::at_level(FeatureLevel::TRAFFIC);
+    for number in 0..500 {
+        node.apply(&keys::write(keys::put(&format!("full/{number}"), "1")));
+    }
+    let delete = |prefix| writes(&node, &keys::write(keys::transaction().delete(keys::prefix(prefix))));
+    assert!(delete("full/") > 10.0 * delete("empty/"));
 }
