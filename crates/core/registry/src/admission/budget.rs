@@ -45,7 +45,8 @@ pub(super) struct Budget {
     heavy_of_teams: Arc<FairQueue>,
     heavy: Arc<FairQueue>,
     reading_writes: Arc<FairQueue>,
-    corrections: Arc<Corrections>,
+    /// For light and for heavy estimates, so that the batches of a caller do not make its single writes heavy.
+    corrections: [Arc<Corrections>; 2],
     has_late_voter: watch::Receiver<bool>,
 }
 
@@ -69,7 +70,7 @@ impl Budget {
             heavy_of_teams: shares(),
             heavy: in_turn(micros(HEAVY_SHARES * HEAVY_SHARE)),
             reading_writes: in_turn(READING_WRITES_MAX),
-            corrections: Arc::default(),
+            corrections: Default::default(),
             has_late_voter,
         }
     }
@@ -95,7 +96,7 @@ impl Budget {
         Reservation {
             _admissions: [Some(first), of_team, reading, of_member],
             cost: *cost,
-            corrections: Arc::clone(&self.corrections),
+            corrections: Arc::clone(self.corrections_for(cost)),
         }
     }
 
@@ -126,8 +127,12 @@ impl Budget {
         drop(timeout(SLOWDOWN * in_flight, has_late_voter.wait_for(|it| !it)).await);
     }
 
+    fn corrections_for(&self, cost: &Cost) -> &Arc<Corrections> {
+        &self.corrections[usize::from(cost.apply.max(cost.transfer) > LIGHT_COST_MAX)]
+    }
+
     fn apply_time(&self, cost: &Cost) -> Duration {
-        cost.apply + self.corrections.of(cost.caller)
+        cost.apply + self.corrections_for(cost).of(cost.caller)
     }
 
     /// The corrected cost in microseconds.

@@ -147,8 +147,8 @@ impl Estimate<'_> {
 
     fn add_mutation(&mut self, mutation: &Mutation) {
         let key = mutation.key();
-        if key.service_key() == *NODES && (self.state.traffic.impaired.contains_key(&key.id) || may_impair(mutation)) {
-            self.add_node(&key.id);
+        if key.service_key() == *NODES {
+            self.add_node(mutation);
         }
         match mutation {
             Mutation::Register { spec, .. } => self.add_new_spec(key, spec),
@@ -222,14 +222,15 @@ impl Estimate<'_> {
         }
     }
 
-    /// Adds the instances on a node. A host name has lost its letter case.
-    fn add_node(&mut self, node: &InstanceId) {
-        let state = self.state;
+    /// Adds the instances on the node whose record is changed. A host name has lost its letter case.
+    fn add_node(&mut self, mutation: &Mutation) {
+        let (state, node) = (self.state, &mutation.key().id);
         let host: Option<InstanceId> = node.as_str().to_ascii_lowercase().parse().ok();
         for id in host.iter().filter(|host| *host != node).chain([node]) {
             match state.traffic.indexed_on(id) {
                 Some(instances) => self.add_each(instances, AFFECTED),
-                None => self.add(state.instance_count().min(ON_UNINDEXED_NODE), AFFECTED),
+                None if may_impair(mutation) => self.add(state.instance_count().min(ON_UNINDEXED_NODE), AFFECTED),
+                None => {}
             }
         }
     }
@@ -342,12 +343,13 @@ impl Estimate<'_> {
     }
 }
 
-/// Whether a mutation of its record can make a healthy node warn or fail.
+/// Whether a mutation of its record states that a node warns or fails. A check without an initial result does not: the
+/// Consul API reports the result in the same batch.
 fn may_impair(mutation: &Mutation) -> bool {
     match mutation {
         Mutation::Register { spec, .. } => {
             let mut initial = (0..spec.checks().iter().count()).map(|index| spec.checks().options(index).initial);
-            initial.any(|it| it != Some(Verdict::Passing)) || states_maintenance(spec.metadata())
+            initial.any(|it| it.is_some_and(|it| it != Verdict::Passing)) || states_maintenance(spec.metadata())
         }
         Mutation::Update { patch, .. } => patch.metadata.as_ref().is_some_and(states_maintenance),
         Mutation::ReportCheck { verdict, .. } => *verdict != Verdict::Passing,

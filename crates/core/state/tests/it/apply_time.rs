@@ -1,7 +1,7 @@
 //! Estimates of the time to apply a command follow the objects that the command examines.
 
 use quorate_model::{Check, Checks, FeatureLevel, Probe, Verdict, VersionEffect};
-use quorate_state::Command;
+use quorate_state::{Command, Mutation};
 
 use crate::{
     copies,
@@ -72,7 +72,14 @@ fn lease_and_node_count_with_their_instances() {
         node.apply(&register_in_consul(&format!("a:{id}"), 1));
     }
     assert!(writes(&node, &revoke(lease)) > 200.0);
-    assert!(writes(&node, &set_node("a", Verdict::Passing)) < 3.0);
+    let mut healthy = set_node("a", Verdict::Passing);
+    assert!(writes(&node, &healthy) < 3.0);
+    if let Command::Mutate(Mutation::Register { spec: record, .. }) = &mut healthy {
+        let mut parts = parts(9);
+        parts.checks = Checks::try_from(record.checks().iter().cloned().collect::<Vec<_>>()).unwrap();
+        *record = spec(parts);
+    }
+    assert!(writes(&node, &healthy) < 3.0, "without an initial result");
     assert!(writes(&node, &set_node("a", Verdict::Critical)) > 20.0);
     node.apply(&set_node("a", Verdict::Critical));
     assert!(writes(&node, &set_node("a", Verdict::Passing)) > 20.0);
