@@ -7,7 +7,7 @@ use quorate_model::limits;
 /// Limits on concurrent operations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// Writes in flight: as many as raft's queue holds, so that no write waits there uncounted.
+    /// Light writes of one entry in flight: as many as raft's queue holds. Other writes are limited only by their cost.
     pub writes_in_flight_max: usize,
     /// Writes in flight of one caller while others write as well. Every write waits for all earlier log entries, and
     /// 128 of them use most of the capacity of a cluster.

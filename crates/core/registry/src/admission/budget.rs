@@ -76,7 +76,7 @@ impl Budget {
     }
 
     pub(super) fn is_light(&self, cost: &Cost) -> bool {
-        !cost.returns_values && self.charge(cost) <= micros(LIGHT_COST_MAX) && !self.is_slowed(cost)
+        self.charge(cost) <= micros(LIGHT_COST_MAX) && !self.is_slowed(cost)
     }
 
     /// Waits for the turn of the caller, and for room in the budget.

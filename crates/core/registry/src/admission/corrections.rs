@@ -9,7 +9,7 @@ use std::{
 use crate::CallerKey;
 
 /// The measurements in the moving average. A costly command raises the average at once, while a command that the
-/// operating system has interrupted has little effect.
+/// operating system has interrupted raises it only for a short time.
 const AVERAGED: u32 = 32;
 
 /// The callers with a correction. The smallest correction gives way, and finding it has to be cheaper than a write.

@@ -14,6 +14,9 @@ use crate::CallerKey;
 /// The bytes that use a whole share of heavy commands: eight full entries of batches. More do not commit faster.
 const HEAVY_SHARE_LEN: u32 = 512 << 10;
 
+/// The bytes that an outcome with values counts. Few such commands are in flight, so few may wait within a share.
+const VALUES_LEN: usize = 128 << 10;
+
 /// The estimated cost of a command.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Cost {
@@ -30,12 +33,14 @@ pub(crate) struct Cost {
 
 impl Cost {
     pub(crate) fn of(caller: CallerKey, command: &Command, encoded_len: usize, state: &State) -> Self {
+        let returns_values = command.verbs().is_some_and(Verbs::returns_values);
+        let len = encoded_len + usize::from(returns_values) * VALUES_LEN;
         Self {
             caller,
             team: team_of(caller, state).unwrap_or(caller),
             apply: state.estimate_apply_time(command).min(HEAVY_SHARE),
-            transfer: HEAVY_SHARE * u32::try_from(encoded_len).unwrap_or(u32::MAX) / HEAVY_SHARE_LEN,
-            returns_values: command.verbs().is_some_and(Verbs::returns_values),
+            transfer: HEAVY_SHARE * u32::try_from(len).unwrap_or(u32::MAX) / HEAVY_SHARE_LEN,
+            returns_values,
         }
     }
 }
