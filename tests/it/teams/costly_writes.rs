@@ -21,9 +21,11 @@ const FLOOD: u64 = 128;
 
 const INSTANCES: usize = 4_000;
 
-/// A member with the service `a-large`, and the API of the neighbour.
+/// A member with the service `a-large`, whose instances are on one node, and the API of the neighbour.
 async fn start() -> (Site, HttpApi) {
     let site = Site::start(ProcessEnvironment::default(), "a").await;
+    let rules = ["register default/a*", "operate default/a*", "register consul/nodes"];
+    call(&site.admin, "PUT /v1/roles/teama", json!({"rules": rules})).await;
     let api = site.native().await;
     for first in (0..INSTANCES).step_by(500) {
         let items = (first..first + 500).map(registration);
@@ -74,6 +76,18 @@ fn weight_of_version(number: u64) -> Value {
 #[tokio::test]
 async fn write_overtakes_overrides_of_a_large_service() {
     assert_overtaken("PUT /v1/overrides", weight_of_version, 200).await;
+}
+
+#[tokio::test]
+#[ignore = "long: teams"]
+async fn write_overtakes_the_first_failures_of_a_large_node() {
+    // A check without a result fails the node. The request before the flood has no check.
+    let record = |number| {
+        let checks = (number % 2 == 1).then(|| json!({"name": "up", "reported": {}}));
+        json!({"endpoints": endpoints(), "checks": Vec::from_iter(checks)})
+    };
+    let line = "PUT /v1/namespaces/consul/services/nodes/instances/127.9.9.9";
+    assert_overtaken(line, record, 200).await;
 }
 
 #[tokio::test]

@@ -3,6 +3,7 @@
 mod budget;
 mod corrections;
 mod cost;
+mod window;
 
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use quorate_model::{InstanceSpec, envelope::EncodeError, keys::limits::TRANSACTI
 use quorate_state::{Authorization, Command, Rejection};
 use tokio::sync::watch;
 
-use crate::{Admission, CallerKey, Error, FairQueue, Limits, Trust, deadline::Deadline};
+use crate::{Admission, Error, FairQueue, Limits, Trust, consensus_api::ConsensusApi, deadline::Deadline};
 
 use budget::Budget;
 pub(crate) use budget::Reservation;
@@ -21,7 +22,9 @@ pub(crate) use cost::Cost;
 #[derive(Debug, Clone)]
 pub(crate) struct Gate {
     limits: Limits,
-    writes: Arc<FairQueue>,
+    writes_of_callers: Arc<FairQueue>,
+    /// The backlog of a team may wait for a small window, and must leave permits for other teams meanwhile.
+    writes_of_teams: Arc<FairQueue>,
     budget: Budget,
 }
 
@@ -29,7 +32,7 @@ pub(crate) struct Gate {
 #[derive(Debug)]
 #[must_use = "dropping the permit ends the admission of the write"]
 pub(crate) struct Permit {
-    _admission: Admission,
+    _admissions: [Admission; 2],
 }
 
 // === impl Gate ===
@@ -38,10 +41,8 @@ impl Gate {
     pub(crate) fn new(limits: Limits, has_late_voter: watch::Receiver<bool>) -> Self {
         Self {
             limits,
-            writes: Arc::new(FairQueue::new(
-                limits.writes_in_flight_max,
-                limits.caller_writes_busy_max,
-            )),
+            writes_of_callers: Arc::new(FairQueue::new(usize::MAX, limits.caller_writes_busy_max)),
+            writes_of_teams: Arc::new(FairQueue::with_reserve_above(limits.writes_in_flight_max)),
             budget: Budget::new(has_late_voter),
         }
     }
@@ -54,7 +55,7 @@ impl Gate {
         deadline: &Deadline,
     ) -> Result<(Option<Permit>, Arc<Reservation>), Error> {
         let permit = if self.budget.is_light(cost) {
-            Some(self.enter(cost.caller, deadline).await?)
+            Some(self.enter(cost, deadline).await?)
         } else {
             None
         };
@@ -66,12 +67,29 @@ impl Gate {
         Ok(Arc::new(deadline.wait_for(self.budget.reserve(cost)).await?))
     }
 
+    /// Reopens the windows of all teams for each new leader. Commands that a hanging leader has received stay in flight
+    /// for some time, and must not keep the next commands of their team from the new leader.
+    pub(crate) async fn follow_leaders(self, consensus: impl ConsensusApi) {
+        loop {
+            match consensus.leader() {
+                Some(leader) => consensus.leader_changed(leader).await,
+                None => consensus.wait_leader().await,
+            }
+            self.budget.reopen_windows();
+        }
+    }
+
     /// Counts a write. Waits for some time if the limit is reached.
-    async fn enter(&self, caller: CallerKey, deadline: &Deadline) -> Result<Permit, Error> {
+    async fn enter(&self, cost: &Cost, deadline: &Deadline) -> Result<Permit, Error> {
         let wait_max = self.limits.write_wait.min(deadline.left()?);
-        let admitted = tokio::time::timeout(wait_max, self.writes.enter(caller, 1)).await;
-        let admission = admitted.map_err(|_| self.overloaded())?;
-        Ok(Permit { _admission: admission })
+        let entering = async {
+            let of_caller = self.writes_of_callers.enter(cost.caller, 1).await;
+            Permit {
+                _admissions: [of_caller, self.writes_of_teams.enter(cost.team, 1).await],
+            }
+        };
+        let admitted = tokio::time::timeout(wait_max, entering).await;
+        admitted.map_err(|_| self.overloaded())
     }
 
     /// The maximum length of a command, in bytes.

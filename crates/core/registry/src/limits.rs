@@ -7,7 +7,8 @@ use quorate_model::limits;
 /// Limits on concurrent operations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// Light writes of one entry in flight: as many as raft's queue holds. Other writes are limited only by their cost.
+    /// Light writes of one entry that a team has in progress: as many as raft's queue holds. Other teams have a reserve
+    /// above that. Other writes are limited only by their cost.
     pub writes_in_flight_max: usize,
     /// Writes in flight of one caller while others write as well. Every write waits for all earlier log entries, and
     /// 128 of them use most of the capacity of a cluster.

@@ -12,7 +12,7 @@ const NETWORK_BITS: u32 = 64;
 
 /// The caller to which a request counts: its token if that is valid, or else its address. Otherwise, a client could use
 /// up the share of another one by sending the id of its token.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum CallerKey {
     /// A valid token of the cluster.
     Token(TokenId),

@@ -7,7 +7,11 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::{sync::watch, time::timeout};
 
-use super::{corrections::Corrections, cost::Cost};
+use super::{
+    corrections::Corrections,
+    cost::Cost,
+    window::{Place, Windows},
+};
 use crate::{Admission, CallerKey, FairQueue};
 
 /// The cost of the heavy commands that one team has in flight: enough to keep the state machine busy during a commit.
@@ -40,9 +44,11 @@ const READING_WRITES_MAX: usize = 2;
 /// queue passes one share on to the next queue. So callers and teams get equal time, and not equal numbers of commands.
 #[derive(Debug, Clone)]
 pub(super) struct Budget {
+    light_windows: Arc<Windows>,
     light: Arc<FairQueue>,
     heavy_of_callers: Arc<FairQueue>,
     heavy_of_teams: Arc<FairQueue>,
+    heavy_windows: Arc<Windows>,
     heavy: Arc<FairQueue>,
     reading_writes: Arc<FairQueue>,
     /// For light and for heavy estimates, so that the batches of a caller do not make its single writes heavy.
@@ -54,6 +60,7 @@ pub(super) struct Budget {
 #[derive(Debug)]
 pub(crate) struct Reservation {
     _admissions: [Option<Admission>; 4],
+    place: Place,
     cost: Cost,
     corrections: Arc<Corrections>,
 }
@@ -65,9 +72,11 @@ impl Budget {
         let in_turn = |capacity| Arc::new(FairQueue::new(capacity, capacity));
         let shares = || Arc::new(FairQueue::for_each_caller(micros(HEAVY_SHARE)));
         Self {
+            light_windows: Arc::default(),
             light: in_turn(micros(LIGHT_IN_FLIGHT_MAX)),
             heavy_of_callers: shares(),
             heavy_of_teams: shares(),
+            heavy_windows: Arc::default(),
             heavy: in_turn(micros(HEAVY_SHARES * HEAVY_SHARE)),
             reading_writes: in_turn(READING_WRITES_MAX),
             corrections: Default::default(),
@@ -81,10 +90,13 @@ impl Budget {
 
     /// Waits for the turn of the caller, and for room in the budget.
     pub(super) async fn reserve(&self, cost: &Cost) -> Reservation {
-        let (first, is_light) = self.enter_first_queue(cost).await;
+        let (first, light_place) = self.enter_first_queue(cost).await;
         let (mut of_team, mut reading, mut of_member) = (None, None, None);
-        if !is_light {
+        let place = if let Some(place) = light_place {
+            place
+        } else {
             of_team = Some(self.heavy_of_teams.enter(cost.team, self.charge(cost)).await);
+            let place = self.heavy_windows.enter(cost.team, cost.caller).await;
             if self.is_slowed(cost) {
                 Box::pin(self.wait_for_late_voters(cost.team)).await;
             }
@@ -92,25 +104,39 @@ impl Budget {
                 reading = Some(self.reading_writes.enter(cost.caller, 1).await);
             }
             of_member = Some(self.heavy.enter(CallerKey::Unknown, self.charge(cost)).await);
-        }
+            place
+        };
         Reservation {
             _admissions: [Some(first), of_team, reading, of_member],
+            place,
             cost: *cost,
             corrections: Arc::clone(self.corrections_for(cost)),
         }
     }
 
-    /// Also returns whether the command is light. A backlog waits here, and follows the measurements that arrive
-    /// meanwhile: a command whose charge has doubled waits again, until its deadline at most.
-    async fn enter_first_queue(&self, cost: &Cost) -> (Admission, bool) {
+    pub(super) fn reopen_windows(&self) {
+        self.light_windows.reopen();
+        self.heavy_windows.reopen();
+    }
+
+    /// Also returns the place of a light command in its window. A backlog waits here, and follows the measurements that
+    /// arrive meanwhile: a command whose charge has doubled waits again, until its deadline at most.
+    async fn enter_first_queue(&self, cost: &Cost) -> (Admission, Option<Place>) {
+        let mut place = None;
         loop {
             let (charge, is_light) = (self.charge(cost), self.is_light(cost));
+            if !is_light {
+                place = None;
+            } else if place.is_none() {
+                place = Some(self.light_windows.enter(cost.team, cost.caller).await);
+                continue;
+            }
             let queue = if is_light { &self.light } else { &self.heavy_of_callers };
             let mut admission = queue.enter(cost.caller, charge).await;
             let corrected = self.charge(cost);
             if corrected < 2 * charge {
                 admission.shrink_to(corrected);
-                return (admission, is_light);
+                return (admission, place);
             }
         }
     }
@@ -151,7 +177,13 @@ impl Reservation {
     /// Records the time that the leader needed to apply the command.
     pub(crate) fn record(&self, apply_time: Duration) {
         // No charge is higher, and a longer time may be a pause of the leader's process.
-        self.corrections
-            .record(self.cost.caller, self.cost.apply, apply_time.min(HEAVY_SHARE));
+        let apply_time = apply_time.min(HEAVY_SHARE);
+        self.corrections.record(self.cost.caller, self.cost.apply, apply_time);
+        self.place.record(apply_time);
+    }
+
+    /// Records that the leader has not applied the command in time.
+    pub(crate) fn record_loss(&self) {
+        self.place.record_loss();
     }
 }

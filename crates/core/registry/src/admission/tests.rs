@@ -3,7 +3,7 @@
 use std::{pin::pin, time::Duration};
 
 use futures::FutureExt as _;
-use quorate_consensus::Applied;
+use quorate_consensus::{Applied, ProposeError};
 use quorate_model::{
     Endpoints, InstanceKey, InstanceSpec, NamespaceName, Revision, SpecParts, Takeover,
     keys::{KeyName, KeyPrefix, Transaction},
@@ -13,7 +13,7 @@ use tokio::runtime::Handle;
 
 use super::*;
 use crate::{
-    Tasks,
+    CallerKey, Tasks,
     route::{Retry, Route, Submission},
     testing::{ScriptedConsensus, applied, deadline, new_gate},
 };
@@ -79,10 +79,13 @@ fn sent_by(caller: CallerKey, cost: Cost) -> Cost {
     }
 }
 
-/// Reserves the cost as often as that is possible without a wait.
+/// Reserves the cost as often as the budget allows without a wait, whichever window the caller has.
 fn fill(gate: &Gate, caller: CallerKey, cost: Cost) -> Vec<Arc<Reservation>> {
     let (limit, cost) = (deadline(LONG), sent_by(caller, cost));
-    let reserve = || tokio::task::unconstrained(gate.reserve(&cost, &limit)).now_or_never();
+    let reserve = || {
+        gate.budget.reopen_windows();
+        tokio::task::unconstrained(gate.reserve(&cost, &limit)).now_or_never()
+    };
     std::iter::from_fn(reserve).map(Result::unwrap).collect()
 }
 
@@ -92,16 +95,16 @@ async fn write_beyond_the_limit_is_rejected_after_a_short_wait() {
         writes_in_flight_max: 2,
         ..Limits::default()
     });
-    let first = gate.enter(CALLER, &deadline(LONG)).await.unwrap();
-    let _second = gate.enter(CALLER, &deadline(LONG)).await.unwrap();
+    let first = gate.enter(&cost_us(20), &deadline(LONG)).await.unwrap();
+    let _second = gate.enter(&cost_us(20), &deadline(LONG)).await.unwrap();
 
     let started = tokio::time::Instant::now();
-    let refused = gate.enter(CALLER, &deadline(LONG)).await.unwrap_err();
+    let refused = gate.enter(&cost_us(20), &deadline(LONG)).await.unwrap_err();
     assert_eq!(refused, gate.overloaded());
     assert_eq!(started.elapsed(), Limits::default().write_wait);
 
     drop(first);
-    let _third = gate.enter(CALLER, &deadline(LONG)).await.unwrap();
+    let _third = gate.enter(&cost_us(20), &deadline(LONG)).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
@@ -110,21 +113,34 @@ async fn write_waits_for_another_one_to_end() {
         writes_in_flight_max: 1,
         ..Limits::default()
     });
-    let first = gate.enter(CALLER, &deadline(LONG)).await.unwrap();
+    let first = gate.enter(&cost_us(20), &deadline(LONG)).await.unwrap();
     let ends = async {
         tokio::time::sleep(Duration::from_millis(10)).await;
         drop(first);
     };
-    let limit = deadline(LONG);
-    let (entered, ()) = tokio::join!(gate.enter(CALLER, &limit), ends);
+    let (cost, limit) = (cost_us(20), deadline(LONG));
+    let (entered, ()) = tokio::join!(gate.enter(&cost, &limit), ends);
     let _permit = entered.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn backlog_of_a_team_with_many_tokens_leaves_permits_to_another_team() {
+    let (gate, limit) = (new_gate(Limits::default()), deadline(LONG));
+    let enter = |cost| tokio::task::unconstrained(gate.enter(&cost, &limit)).now_or_never();
+    let of_token = |number| Cost {
+        caller: token(number),
+        ..cost_us(20)
+    };
+    let backlog: Vec<_> = (0..10_000).map(of_token).filter_map(enter).collect();
+    assert_eq!(backlog.len(), Limits::default().writes_in_flight_max);
+    assert!(enter(sent_by(OTHER, cost_us(20))).is_some());
 }
 
 #[tokio::test]
 async fn write_without_time_is_rejected() {
     let gate = new_gate(Limits::default());
     assert_eq!(
-        gate.enter(CALLER, &deadline(Duration::ZERO)).await.unwrap_err(),
+        gate.enter(&cost_us(20), &deadline(Duration::ZERO)).await.unwrap_err(),
         Error::DeadlineExceeded
     );
 }
@@ -205,7 +221,7 @@ async fn backlog_of_a_team_with_many_tokens_leaves_a_whole_share_to_another_team
 async fn third_team_gets_a_whole_share_before_the_backlogs_of_two_teams() {
     let (gate, limit, full) = (new_gate(Limits::default()), deadline(LONG), cost_us(50_000));
     let [first, _second] = [CALLER, OTHER].map(|caller| fill(&gate, caller, full));
-    let small = sent_by(token(1), cost_us(2_000));
+    let small = sent_by(token(1), cost_us(5_000));
     let costs = [&full; 3].into_iter().chain([&small; 30]);
     let mut waiting: Vec<_> = costs
         .map(|cost| Box::pin(tokio::task::unconstrained(gate.reserve(cost, &limit))))
@@ -213,7 +229,7 @@ async fn third_team_gets_a_whole_share_before_the_backlogs_of_two_teams() {
     assert!(waiting.iter_mut().all(|it| it.now_or_never().is_none()));
     drop(first);
     let admitted: Vec<_> = waiting.iter_mut().filter_map(|it| it.as_mut().now_or_never()).collect();
-    assert_eq!(admitted.len(), 25);
+    assert_eq!(admitted.len(), 10);
 }
 
 #[tokio::test(start_paused = true)]
@@ -259,6 +275,44 @@ async fn measurements_apply_to_commands_that_wait_already() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn underestimated_burst_of_a_team_with_many_tokens_stays_within_its_window() {
+    for estimate_us in [20, 1_100] {
+        let (gate, limit) = (new_gate(Limits::default()), deadline(LONG));
+        let of_token = |number| Cost {
+            caller: token(number),
+            ..cost_us(estimate_us)
+        };
+        let costs: Vec<_> = (0..1_000).map(of_token).collect();
+        let reserve = |cost| Box::pin(tokio::task::unconstrained(gate.reserve(cost, &limit)));
+        let mut burst: Vec<_> = costs.iter().map(reserve).collect();
+        for expected in [16..=16, 1..=4, 1..=4] {
+            let mut admitted = Vec::new();
+            burst.retain_mut(|it| it.now_or_never().map(|it| admitted.push(it.unwrap())).is_none());
+            assert!(expected.contains(&admitted.len()), "{}", admitted.len());
+            let of_other_team = sent_by(OTHER, cost_us(estimate_us));
+            assert!(gate.reserve(&of_other_team, &limit).now_or_never().is_some());
+            for reservation in admitted {
+                reservation.record(Duration::from_millis(30));
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn commands_at_a_hanging_leader_do_not_keep_their_team_from_the_next_leader() {
+    let (gate, limit, cost) = (new_gate(Limits::default()), deadline(LONG), cost_us(20));
+    let (script, _) = ScriptedConsensus::new(Some(1));
+    let mut following = pin!(gate.clone().follow_leaders(script.clone()));
+    let _unanswered: Vec<_> = std::iter::from_fn(|| gate.reserve(&cost, &limit).now_or_never()).collect();
+    let mut next = pin!(gate.reserve(&cost, &limit));
+    for (leader, is_admitted) in [(Some(1), false), (None, false), (Some(2), true)] {
+        script.set_leader(leader);
+        assert!(following.as_mut().now_or_never().is_none());
+        assert_eq!(next.as_mut().now_or_never().is_some(), is_admitted, "{leader:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn command_is_counted_and_measured_after_its_writer_has_given_up() {
     let (gate, limit, cost) = (new_gate(Limits::default()), deadline(LONG), cost_us(100));
     let ((script, _), tasks) = (ScriptedConsensus::new(Some(1)), Tasks::new(Handle::current()));
@@ -278,6 +332,20 @@ async fn command_is_counted_and_measured_after_its_writer_has_given_up() {
     tokio::time::sleep(Duration::from_millis(1)).await;
     assert_eq!(fill(&gate, OTHER, cost).len(), 1_000);
     assert!(fill(&gate, CALLER, cost).len() < 200);
+}
+
+#[tokio::test(start_paused = true)]
+async fn command_without_a_result_takes_back_the_growth_of_its_window() {
+    let (gate, limit, cost) = (new_gate(Limits::default()), deadline(LONG), cost_us(20));
+    let ((script, _), tasks) = (ScriptedConsensus::new(Some(1)), Tasks::new(Handle::current()));
+    let reservation = fill(&gate, CALLER, cost).swap_remove(0);
+    script.set_proposal_results([Err(ProposeError::OutcomeUnknown("no response in time".to_owned()))]);
+    let submission = Submission::reserved(Bytes::new(), reservation);
+    let route = Route::start(script, &tasks);
+    let proposed = route.propose(submission, Retry::NotIdempotent, &limit).await;
+    assert!(proposed.is_err());
+    let reserve = || tokio::task::unconstrained(gate.reserve(&cost, &limit)).now_or_never();
+    assert_eq!(std::iter::from_fn(reserve).collect::<Vec<_>>().len(), 16);
 }
 
 #[test]

@@ -150,8 +150,12 @@ impl Proposal {
     }
 
     fn complete(self, result: ProposeResult) {
-        if let (Some(reservation), Ok(applied)) = (self.reservation, &result) {
-            reservation.record(applied.apply_time);
+        if let Some(reservation) = self.reservation {
+            match &result {
+                Ok(applied) => reservation.record(applied.apply_time),
+                Err(ProposeError::OutcomeUnknown(_) | ProposeError::TimedOut) => reservation.record_loss(),
+                Err(ProposeError::NotLeader(_) | ProposeError::Refused(_) | ProposeError::ReadOnly(_)) => {}
+            }
         }
         // The writer may have stopped waiting.
         let _ignored = self.result.send(result);

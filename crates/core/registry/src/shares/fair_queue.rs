@@ -37,6 +37,8 @@ enum CallerShare {
 #[derive(Debug)]
 struct State {
     free: usize,
+    /// The part of the capacity that no further operation may take.
+    withheld: usize,
     next: u64,
     /// Contains only callers with operations.
     callers: HashMap<CallerKey, CallerState>,
@@ -95,6 +97,7 @@ impl FairQueue {
     fn with_share(capacity: usize, share: CallerShare) -> Self {
         let state = State {
             free: capacity,
+            withheld: 0,
             next: 0,
             callers: HashMap::new(),
             turns: VecDeque::new(),
@@ -130,6 +133,18 @@ impl FairQueue {
             place: Some(place),
         };
         (admission, admitted)
+    }
+
+    /// Admits operations only within `usable` of the capacity. Admitted operations beyond that continue.
+    pub(crate) fn restrict_to(&self, usable: usize) {
+        let mut state = self.state();
+        state.withheld = self.capacity.saturating_sub(usable);
+        state.admit(self.share);
+    }
+
+    /// The capacity that all admitted operations use.
+    pub(crate) fn used(&self) -> usize {
+        self.capacity - self.state().free
     }
 
     /// The capacity that the admitted operations of a caller use.
@@ -184,7 +199,7 @@ impl State {
                 continue;
             }
             // Later operations do not overtake it, or else a large one might wait forever.
-            if amount > self.free {
+            if amount > self.free.saturating_sub(self.withheld) {
                 return;
             }
             self.free -= amount;

@@ -3,11 +3,14 @@
 //! Only the admission of writes uses estimates, so they can change without a feature level. An estimate does not assume
 //! that a command succeeds or fails, because other commands are applied first. See docs/adr/0060-cost-of-writes.md.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use quorate_model::{
-    AnyOverrideTarget, GuardScope, Health, InstanceId, InstanceKey, InstanceSpec, LeaseId, Metadata, ServiceKey,
-    Verdict,
+    AnyOverrideTarget, CheckName, GuardScope, Health, InstanceId, InstanceKey, InstanceSpec, LeaseId, Metadata,
+    ServiceKey, Verdict,
     keys::{self, Key, KeyScope, PackedEntry, TransactionParts, limits::VALUE_LEN_MAX},
     traffic::{ExactWeights, Scale},
 };
@@ -48,6 +51,10 @@ const FULL_ENTRY: Duration = Duration::from_millis(50);
 /// The instances that a node is assumed to have until the first failure of a node builds the index of all nodes.
 const ON_UNINDEXED_NODE: usize = 1_024;
 
+/// The instances that commands in flight are assumed to add to a service or a node. Overrides and guards of a service,
+/// and failures of a node, are thus heavy even if the view has no instances yet.
+const ADDED_MEANWHILE: usize = 400;
+
 /// A change of all instances of a smaller service costs a few writes, so its weights are not parsed.
 const LARGE_SERVICE_MIN: usize = 32;
 
@@ -60,6 +67,11 @@ struct Estimate<'a> {
     time: Duration,
     /// The time for each instance of these services. An entry visits a service once, however many items it has.
     services: BTreeMap<ServiceKey, Duration>,
+    /// The nodes that may warn or fail after the command.
+    impaired: BTreeSet<InstanceId>,
+    /// The registered checks of nodes without a result. Such a check fails its node, unless the same batch reports a
+    /// result, as the Consul API does.
+    unknown_checks: BTreeSet<(InstanceId, CheckName)>,
 }
 
 // === impl State ===
@@ -71,8 +83,11 @@ impl State {
             state: self,
             time: Duration::ZERO,
             services: BTreeMap::new(),
+            impaired: BTreeSet::new(),
+            unknown_checks: BTreeSet::new(),
         };
         estimate.add_command(command);
+        estimate.add_impaired_nodes();
         for (key, each) in std::mem::take(&mut estimate.services) {
             estimate.add(self.catalog.service(&key).map_or(0, |it| it.len()), each);
         }
@@ -106,10 +121,12 @@ impl Estimate<'_> {
             Command::RevokeLease { id } | Command::FailDeniedChecks(id, _) => self.add_lease(*id),
             Command::SetOverride { spec, .. } => self.add_override(spec.target()),
             Command::ClearOverride { target, .. } => self.add_override(target),
-            Command::SetServiceSettings { service, .. } => self.add_service(service.clone(), EXAMINED),
+            Command::SetServiceSettings { service, .. } => self.add_whole_service(service.clone(), EXAMINED),
             Command::RaiseGuard { scope, .. } | Command::DropGuard { scope } => match scope {
-                GuardScope::Service(key) => self.add_service(key.clone(), AFFECTED),
-                GuardScope::Zone(_) | GuardScope::Namespace(_) | GuardScope::Cluster => self.add(1, FULL_ENTRY),
+                GuardScope::Service(key) if *key != *NODES => self.add_whole_service(key.clone(), AFFECTED),
+                GuardScope::Service(_) | GuardScope::Zone(_) | GuardScope::Namespace(_) | GuardScope::Cluster => {
+                    self.add(1, FULL_ENTRY);
+                }
             },
             Command::WriteKeys(write) => self.add_transaction(&write.transaction),
             Command::Consul(command) => match &**command {
@@ -148,7 +165,7 @@ impl Estimate<'_> {
     fn add_mutation(&mut self, mutation: &Mutation) {
         let key = mutation.key();
         if key.service_key() == *NODES {
-            self.add_node(mutation);
+            self.note_node_health(mutation);
         }
         match mutation {
             Mutation::Register { spec, .. } => self.add_new_spec(key, spec),
@@ -162,23 +179,23 @@ impl Estimate<'_> {
         self.add_instance(key);
     }
 
-    /// Adds any change of an instance, with its effects on its service and on sessions.
+    /// Adds any change of an instance, with its effects on its service, on sessions, and on the instances of a node.
     fn add_instance(&mut self, key: &InstanceKey) {
         let state = self.state;
         self.add(1, WRITE);
-        let Some(service) = state.catalog.service(&key.service_key()) else {
+        let service_key = key.service_key();
+        if service_key == *NODES {
+            self.add_node(&key.id);
+        }
+        let Some(service) = state.catalog.service(&service_key) else {
             return;
         };
         if service.has_standby() || service.has_demoted() {
             self.add_failover(service);
         }
-        // The scale is found at the first instance that needs it.
-        if state
-            .traffic
-            .coarsest(service.key())
-            .is_some_and(|(_, count)| 2 * count < service.len())
-        {
-            self.add_service(service.key().clone(), EXAMINED);
+        // The search for the scale ends at an available instance that needs the scale, and there may be none.
+        if state.traffic.coarsest(&service_key).is_some() {
+            self.add_service(service_key, EXAMINED);
         }
         if let Some(stored) = service.get(&key.id) {
             self.add_spec(stored.spec());
@@ -223,14 +240,39 @@ impl Estimate<'_> {
     }
 
     /// Adds the instances on the node whose record is changed. A host name has lost its letter case.
-    fn add_node(&mut self, mutation: &Mutation) {
-        let (state, node) = (self.state, &mutation.key().id);
+    fn add_node(&mut self, node: &InstanceId) {
+        let state = self.state;
         let host: Option<InstanceId> = node.as_str().to_ascii_lowercase().parse().ok();
         for id in host.iter().filter(|host| *host != node).chain([node]) {
-            match state.traffic.indexed_on(id) {
-                Some(instances) => self.add_each(instances, AFFECTED),
-                None if may_impair(mutation) => self.add(state.instance_count().min(ON_UNINDEXED_NODE), AFFECTED),
-                None => {}
+            self.add_each(state.traffic.indexed_on(id).into_iter().flatten(), AFFECTED);
+        }
+    }
+
+    fn note_node_health(&mut self, mutation: &Mutation) {
+        let node = &mutation.key().id;
+        if states_impairment(mutation) {
+            self.impaired.insert(node.clone());
+        } else if let Mutation::Register { spec, .. } = mutation {
+            let checks = spec.checks().iter().enumerate();
+            let unknown = checks.filter(|(index, _)| spec.checks().options(*index).initial.is_none());
+            self.unknown_checks
+                .extend(unknown.map(|(_, check)| (node.clone(), check.name.clone())));
+        } else if let Mutation::ReportCheck { check, .. } = mutation {
+            self.unknown_checks.remove(&(node.clone(), check.clone()));
+        }
+    }
+
+    /// Adds the instances that the view does not show on the nodes that may warn or fail.
+    fn add_impaired_nodes(&mut self) {
+        while let Some((node, _)) = self.unknown_checks.pop_first() {
+            self.impaired.insert(node);
+        }
+        if !self.impaired.is_empty() {
+            self.add(ADDED_MEANWHILE, AFFECTED);
+        }
+        while let Some(node) = self.impaired.pop_first() {
+            if self.state.traffic.indexed_on(&node).is_none() {
+                self.add(self.state.instance_count().min(ON_UNINDEXED_NODE), AFFECTED);
             }
         }
     }
@@ -246,12 +288,17 @@ impl Estimate<'_> {
         *time = each.max(*time);
     }
 
+    fn add_whole_service(&mut self, key: ServiceKey, each: Duration) {
+        self.add(ADDED_MEANWHILE, each);
+        self.add_service(key, each);
+    }
+
     fn add_override(&mut self, target: &AnyOverrideTarget) {
         if let Some(key) = target.instance() {
             self.add_minimum(key);
             self.add_instance(key);
         } else if let Some(service) = target.service_key() {
-            self.add_service(service, AFFECTED);
+            self.add_whole_service(service, AFFECTED);
         } else {
             self.add(1, FULL_ENTRY);
         }
@@ -343,9 +390,8 @@ impl Estimate<'_> {
     }
 }
 
-/// Whether a mutation of its record states that a node warns or fails. A check without an initial result does not: the
-/// Consul API reports the result in the same batch.
-fn may_impair(mutation: &Mutation) -> bool {
+/// Whether a mutation of its record states that a node warns or fails.
+fn states_impairment(mutation: &Mutation) -> bool {
     match mutation {
         Mutation::Register { spec, .. } => {
             let mut initial = (0..spec.checks().iter().count()).map(|index| spec.checks().options(index).initial);

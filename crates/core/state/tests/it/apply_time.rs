@@ -1,6 +1,6 @@
 //! Estimates of the time to apply a command follow the objects that the command examines.
 
-use quorate_model::{Check, Checks, FeatureLevel, Probe, Verdict, VersionEffect};
+use quorate_model::{Check, CheckOutput, Checks, FeatureLevel, Probe, Verdict, VersionEffect};
 use quorate_state::{Command, Mutation};
 
 use crate::{
@@ -8,10 +8,10 @@ use crate::{
     governance::{set_minimum, set_version},
     keys::{self, consul},
     samples::{
-        Node, batch, deregister, drain, grant, parts, raise_guard, register, register_with_lease, revoke, set_override,
-        spec, web_scope, zone_out_target,
+        Node, atomic, batch, deregister, drain, grant, parts, raise_guard, register, register_with_lease, revoke,
+        set_override, spec, web_scope, zone_out_target,
     },
-    traffic::{register_in_consul, set_node},
+    traffic::{node_key, register_in_consul, set_node},
 };
 
 /// The estimate as a multiple of that of the cheapest write.
@@ -79,12 +79,44 @@ fn lease_and_node_count_with_their_instances() {
         parts.checks = Checks::try_from(record.checks().iter().cloned().collect::<Vec<_>>()).unwrap();
         *record = spec(parts);
     }
-    assert!(writes(&node, &healthy) < 3.0, "without an initial result");
+    assert!(writes(&node, &healthy) > 20.0, "without an initial result");
+    let passed = Command::Mutate(Mutation::ReportCheck {
+        key: node_key("a"),
+        generation: None,
+        check: "passing".parse().unwrap(),
+        verdict: Verdict::Passing,
+        output: CheckOutput::from_lossy(""),
+    });
+    assert!(writes(&node, &atomic(vec![healthy.clone(), passed.clone()])) < 4.0);
+    assert!(writes(&node, &atomic(vec![passed, healthy])) > 20.0);
     assert!(writes(&node, &set_node("a", Verdict::Critical)) > 20.0);
     node.apply(&set_node("a", Verdict::Critical));
+    let lease_of_node = node.state.instance(&node_key("a")).unwrap().lease().unwrap();
+    assert!(writes(&node, &Command::RevokeLease { id: lease_of_node }) > 20.0);
     assert!(writes(&node, &set_node("a", Verdict::Passing)) > 20.0);
-    assert!(writes(&node, &set_node("A", Verdict::Critical)) > 20.0);
-    assert!(writes(&node, &set_node("empty", Verdict::Critical)) < 3.0);
+    assert!(writes(&node, &set_node("A", Verdict::Passing)) > 20.0);
+    assert!(writes(&node, &set_node("empty", Verdict::Passing)) < 3.0);
+}
+
+#[test]
+fn large_weights_count_with_their_service_even_if_all_instances_have_them() {
+    let mut node = Node::at_level(FeatureLevel::TRAFFIC);
+    for id in 0..1_000 {
+        node.apply(&register_in_consul(&format!("a:{id}"), 10_000));
+    }
+    assert!(writes(&node, &drain("a:0", 500)) > 20.0);
+}
+
+#[test]
+fn change_of_a_whole_service_or_node_counts_instances_that_may_be_in_flight() {
+    let node = Node::at_level(FeatureLevel::TRAFFIC);
+    for command in [
+        set_version("1", VersionEffect::Disable, 0, true),
+        raise_guard(web_scope(), 1_000),
+        set_node("a", Verdict::Critical),
+    ] {
+        assert!(writes(&node, &command) > 50.0, "{command:?}");
+    }
 }
 
 #[test]

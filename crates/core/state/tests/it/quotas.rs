@@ -8,14 +8,14 @@ use quorate_model::{
     keys::{ConsulSessionId, KeyPattern, KeyScope, Transaction},
 };
 use quorate_state::{
-    AtomicBatch, Command, CopyWrite, KeyVerb, Mutation, Operation, Outcome, PatternIndex, QUOTAS_MAX, QuotaLimits,
-    QuotaRejection, Rejection, State, Usage,
+    Command, CopyWrite, KeyVerb, Mutation, Outcome, PatternIndex, QUOTAS_MAX, QuotaLimits, QuotaRejection, Rejection,
+    State, Usage,
 };
 
 use crate::{
     keys::{acquire, consul, grant_strict, name, prefix, put, transaction, value, write},
     samples::{
-        Node, batch, deregister, drain, grant, key, parts, register, register_with_ttl, set_availability,
+        Node, atomic, batch, deregister, drain, grant, key, parts, register, register_with_ttl, set_availability,
         snapshot_round_trip, spec, update, web,
     },
 };
@@ -40,17 +40,6 @@ fn annotate(id: &str, len: usize) -> Command {
             ..InstancePatch::default()
         },
     )
-}
-
-fn atomic(commands: Vec<Command>) -> Command {
-    let Command::Batch { items, .. } = batch(None, commands) else {
-        unreachable!()
-    };
-    Command::Atomic(Box::new(AtomicBatch {
-        key: None,
-        conditions: Vec::new(),
-        operations: items.into_iter().map(|(_, it)| Operation::Mutate(it)).collect(),
-    }))
 }
 
 /// Applies a command, checks the formats, and returns the text of the first rejection.

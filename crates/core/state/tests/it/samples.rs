@@ -10,7 +10,8 @@ use quorate_model::{
     SettingsPatch, SpecParts, Term, Token, TokenHash, TokenId, Weight,
 };
 use quorate_state::{
-    Authorization, Command, EntryPosition, Event, LeaseGrant, Mutation, Outcome, Sender, State, Takeover,
+    AtomicBatch, Authorization, Command, EntryPosition, Event, LeaseGrant, Mutation, Operation, Outcome, Sender, State,
+    Takeover,
     snapshot::{Decoder, Encoder, RaftMeta},
 };
 
@@ -129,6 +130,17 @@ pub(crate) fn batch(key: Option<(u64, u64)>, items: Vec<Command>) -> Command {
     });
     let items = (0..).zip(items).collect();
     Command::Batch { key, items }
+}
+
+/// An atomic batch of `items`, without conditions.
+pub(crate) fn atomic(items: Vec<Command>) -> Command {
+    let Command::Batch { items, .. } = batch(None, items) else {
+        unreachable!("the sample is a batch");
+    };
+    Command::Atomic(Box::new(AtomicBatch {
+        operations: items.into_iter().map(|(_, it)| Operation::Mutate(it)).collect(),
+        ..AtomicBatch::default()
+    }))
 }
 
 pub(crate) fn request_key(lease: u64, sequence: u64, acked_below: u64) -> RequestKey {

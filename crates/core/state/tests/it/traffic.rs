@@ -23,7 +23,7 @@ const RAISE: Command = Command::RaiseFeatureLevel {
     level: FeatureLevel::TRAFFIC,
 };
 
-fn node_key(name: &str) -> InstanceKey {
+pub(crate) fn node_key(name: &str) -> InstanceKey {
     InstanceKey {
         namespace: "consul".parse().unwrap(),
         service: "nodes".parse().unwrap(),

@@ -4,15 +4,16 @@ use proptest::prelude::*;
 use quorate_model::{
     Availability, FeatureLevel, MinAvailable, OverrideSpec, SettingsPatch, VersionEffect, Weight, limits,
 };
-use quorate_state::{AtomicBatch, Command, Effect, Exemption, Limit, Operation, Outcome, Rejection};
+use quorate_state::{Command, Effect, Exemption, Limit, Outcome, Rejection};
 
 use super::{
     accept, below, force_drain, force_override, register_in, service, set_minimum, set_version, three_instances,
     version_target,
 };
 use crate::samples::{
-    Node, batch, deregister, disable_target, drain, grant, key, lapse, minimum_patch, raise_guard, register_with_lease,
-    set_availability, set_override, set_settings, snapshot_round_trip, web, web_scope, weight_target, zone_out_target,
+    Node, atomic, batch, deregister, disable_target, drain, grant, key, lapse, minimum_patch, raise_guard,
+    register_with_lease, set_availability, set_override, set_settings, snapshot_round_trip, web, web_scope,
+    weight_target, zone_out_target,
 };
 
 fn enable(id: &str) -> Command {
@@ -24,17 +25,6 @@ fn rejections(outcome: Outcome) -> Vec<Option<Rejection>> {
         panic!("not a batch: {outcome:?}");
     };
     items.into_iter().map(Result::err).collect()
-}
-
-fn atomic(commands: Vec<Command>) -> Command {
-    let Command::Batch { items, .. } = batch(None, commands) else {
-        unreachable!("the sample is a batch");
-    };
-    let operations = items.into_iter().map(|(_, mutation)| Operation::Mutate(mutation));
-    Command::Atomic(Box::new(AtomicBatch {
-        operations: operations.collect(),
-        ..AtomicBatch::default()
-    }))
 }
 
 #[test]
