@@ -272,6 +272,14 @@ impl NodeHealth {
         }
     }
 
+    /// Whether this node affects each instance at least as badly as the other node would.
+    pub fn covers(self, other: Self) -> bool {
+        let severity = |effect: Option<Impairment>| effect.map(|it| it == Impairment::NodeFails);
+        severity(self.effect) >= severity(other.effect)
+            && severity(self.effect_without_ttls) >= severity(other.effect_without_ttls)
+            && (self.expired_at).is_none_or(|own| other.expired_at.is_some_and(|other| other <= own))
+    }
+
     /// Whether an instance of another API has a lease of its own, or is newer than the expiry of the node's TTLs. The
     /// program that reported them may be an earlier owner of the address.
     pub fn is_outlived_by(self, instance: &Instance) -> bool {

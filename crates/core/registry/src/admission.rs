@@ -64,7 +64,10 @@ impl Gate {
 
     /// Waits until a command may be proposed. Reports no overload, so it suits a write that has begun to take effect.
     pub(crate) async fn reserve(&self, cost: &Cost, deadline: &Deadline) -> Result<Arc<Reservation>, Error> {
-        Ok(Arc::new(deadline.wait_for(self.budget.reserve(cost)).await?))
+        let reservation = deadline.wait_for(self.budget.reserve(cost)).await?;
+        // A backlog gets room when its earlier commands time out. The route would report that it has found no leader.
+        deadline.left()?;
+        Ok(Arc::new(reservation))
     }
 
     /// Reopens the windows of all teams for each new leader. Commands that a hanging leader has received stay in flight

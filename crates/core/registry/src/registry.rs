@@ -167,9 +167,6 @@ impl Registry {
             // Not the seed of the picks.
             seed: seed.rotate_left(u64::BITS / 2),
         };
-        let gate = Gate::new(limits, consensus.watch_late_voters());
-        let following = gate.clone().follow_leaders(consensus.clone());
-        tasks.spawn("write-windows", TaskPolicy::Essential, following);
         let new_limit = |limit, max| Arc::new(Shares::new(limit, max, Arc::clone(&limit_reports)));
         let shared = ErasedArc::new(Shared {
             propagation: start_propagation(&consensus, &clock, limits, &tasks),
@@ -182,7 +179,7 @@ impl Registry {
             renewals: new_limit(CallerLimit::Renewals, RENEWALS_MAX),
             watch_topics: TopicShares::new(new_limit(CallerLimit::WatchTopics, consensus.hub().topics_max())),
             limit_reports,
-            gate,
+            gate: start_gate(&consensus, limits, &tasks),
             snapshot_permits: Arc::new(Semaphore::new(limits.snapshot_streams_max)),
             free_disk_bytes: watch::Sender::default(),
             usage: parts.usage,
@@ -238,6 +235,13 @@ impl Registry {
     pub fn clock(&self) -> &Arc<dyn Clock> {
         &self.shared.clock
     }
+}
+
+fn start_gate(consensus: &Consensus, limits: Limits, tasks: &Tasks) -> Gate {
+    let gate = Gate::new(limits, consensus.watch_late_voters());
+    let following = gate.clone().follow_leaders(consensus.clone());
+    tasks.spawn("write-windows", TaskPolicy::Essential, following);
+    gate
 }
 
 fn start_propagation(

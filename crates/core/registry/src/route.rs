@@ -115,7 +115,12 @@ impl<Q: ConsensusApi> Route<Q> {
                 Err(AttemptError::Final(Error::OutcomeUnknown { problem })) if retry == Retry::Idempotent => {
                     (hint, unknown_outcome) = (None, Some(problem));
                 }
-                Err(AttemptError::Final(error)) => return Err(unknown_outcome.map_or(error, outcome_unknown)),
+                Err(AttemptError::Final(error)) => {
+                    if let (Error::NoLeader, Some(reservation)) = (&error, &submission.reservation) {
+                        reservation.record_refusal();
+                    }
+                    return Err(unknown_outcome.map_or(error, outcome_unknown));
+                }
             }
             backoff.wait().await;
         }

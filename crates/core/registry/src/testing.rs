@@ -62,6 +62,7 @@ struct Shared {
     /// Whether requests of the leader arrive.
     is_reached_by_leader: Mutex<bool>,
     is_outpaced: Mutex<bool>,
+    is_isolated: Mutex<bool>,
     silent: Mutex<Vec<SilentMember>>,
 }
 
@@ -142,6 +143,7 @@ impl ScriptedConsensus {
             state: Mutex::default(),
             log_time: watch::Sender::default(),
             is_outpaced: Mutex::default(),
+            is_isolated: Mutex::default(),
             is_reached_by_leader: Mutex::new(true),
             silent: Mutex::default(),
         };
@@ -171,6 +173,10 @@ impl ScriptedConsensus {
             .lock()
             .unwrap()
             .push(SilentMember { label, silent_for });
+    }
+
+    pub(crate) fn isolate(&self) {
+        *self.shared.is_isolated.lock().unwrap() = true;
     }
 
     pub(crate) fn slow_down_disk(&self) {
@@ -253,7 +259,7 @@ impl ConsensusApi for ScriptedConsensus {
     }
 
     fn is_isolated(&self) -> bool {
-        false
+        *self.shared.is_isolated.lock().unwrap()
     }
 
     fn may_be_isolated(&self) -> bool {

@@ -129,6 +129,11 @@ impl Service {
         self.serving
     }
 
+    /// The instances that a failover changes: standby copies, and active copies that rank as such.
+    pub(crate) fn reserves(&self) -> usize {
+        self.standby + self.demoted
+    }
+
     /// Whether the service has standby copies.
     pub fn has_standby(&self) -> bool {
         self.standby > 0

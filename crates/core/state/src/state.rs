@@ -43,6 +43,7 @@ use crate::{
     traffic::TrafficIndex,
 };
 
+pub use apply_time::ApplyTime;
 pub use queries::{Queries, QueryWrite};
 pub use quotas::NamedUsage;
 

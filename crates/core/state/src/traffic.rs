@@ -24,12 +24,14 @@ pub(crate) struct TrafficIndex {
     placements: Placements,
     /// The ids of the records of nodes, by their lower case.
     spellings: OrdMap<String, OrdSet<InstanceId>>,
+    /// The impaired spellings of a name that no other spelling covers: a few, although a name can have thousands.
+    deciding: OrdMap<String, Vec<(InstanceId, NodeHealth)>>,
 }
 
 /// The services that have a coarse scale.
 pub(crate) type Scales = OrdMap<ServiceKey, Scale>;
 
-/// The instances by their nodes. Built for the first impaired node, so that clusters without nodes do not pay for it.
+/// The instances by their nodes. Built for the first record of a node, so that clusters without nodes do not pay for it.
 #[derive(Debug, Clone, Default, Eq)]
 struct Placements(Option<OrdSet<(InstanceId, Option<InstanceKey>)>>);
 
@@ -78,8 +80,27 @@ impl TrafficIndex {
         if stated::is_of_consul(instance) || node.as_str().bytes().any(|byte| byte.is_ascii_uppercase()) {
             return Some(node);
         }
-        let effect = |id: &InstanceId| self.impaired.get(id)?.effect_on(instance);
-        (self.spellings(node.as_str())).max_by_key(|id| effect(id).map(|effect| effect == Impairment::NodeFails))
+        let deciding = self.deciding.get(node.as_str()).into_iter().flatten();
+        let effects = deciding.filter_map(|(id, health)| Some((id, health.effect_on(instance)?)));
+        let worst = effects.max_by_key(|(_, effect)| *effect == Impairment::NodeFails);
+        (worst.map(|(id, _)| id)).or_else(|| self.spellings.get(node.as_str())?.get_max())
+    }
+
+    /// Follows changes of the health of the spellings of a name in lower case.
+    pub(crate) fn settle_spellings(&mut self, host: &InstanceId) {
+        let mut deciding: Vec<(InstanceId, NodeHealth)> = Vec::new();
+        for id in self.spellings(host.as_str()) {
+            let Some(&health) = self.impaired.get(id) else { continue };
+            deciding.retain(|(_, earlier)| !health.covers(*earlier));
+            if !deciding.iter().any(|(_, earlier)| earlier.covers(health)) {
+                deciding.push((id.clone(), health));
+            }
+        }
+        if deciding.is_empty() {
+            self.deciding.remove(host.as_str());
+        } else {
+            self.deciding.insert(host.as_str().to_owned(), deciding);
+        }
     }
 
     pub(crate) fn scale_of(&self, service: &ServiceKey) -> Scale {
@@ -131,26 +152,33 @@ impl TrafficIndex {
         }
     }
 
-    /// The instances on a node. `None` until [`Self::instances_on`] has built the index.
-    pub(crate) fn indexed_on<'a>(&'a self, node: &'a InstanceId) -> Option<impl Iterator<Item = &'a InstanceKey>> {
-        let following = self.placements.0.as_ref()?.range((node.clone(), None)..);
-        Some(
-            following
-                .take_while(move |(id, _)| id == node)
-                .filter_map(|(_, key)| key.as_ref()),
-        )
+    /// The instances on a node. Empty until [`Self::build_index`] is called.
+    pub(crate) fn instances_on<'a>(&'a self, node: &'a InstanceId) -> impl Iterator<Item = &'a InstanceKey> {
+        (self.placements.0.iter())
+            .flat_map(|placements| placements.range((node.clone(), None)..))
+            .take_while(move |(id, _)| id == node)
+            .filter_map(|(_, key)| key.as_ref())
     }
 
-    /// The instances on a node.
-    pub(crate) fn instances_on(&mut self, node: &InstanceId, catalog: &Catalog) -> Vec<InstanceKey> {
+    pub(crate) fn has_index(&self) -> bool {
+        self.placements.0.is_some()
+    }
+
+    /// Indexes the instances by their nodes, unless that was done before.
+    pub(crate) fn build_index(&mut self, catalog: &Catalog) {
         self.placements.0.get_or_insert_with(|| {
             let instances = catalog
                 .services_in(&stated::ON_NODES, None)
                 .flat_map(|it| it.instances());
             instances.filter_map(|instance| placement(instance)).collect()
         });
-        self.indexed_on(node).into_iter().flatten().cloned().collect()
     }
+}
+
+/// The name of a node as a host name, which has no letter case.
+pub(crate) fn host_of(node: &InstanceId) -> InstanceId {
+    let host = node.as_str().to_ascii_lowercase().parse();
+    host.unwrap_or_else(|_| node.clone())
 }
 
 /// An entry of [`Placements`]. Its key is optional, so that a range can begin below all keys.

@@ -38,12 +38,24 @@ const SLOWDOWN: u32 = 16;
 /// commands have to fit into one message.
 const READING_WRITES_MAX: usize = 2;
 
+/// The commands of a team in flight for one instance. Only repeated changes of an instance can fail and restore the same
+/// node again and again, while a fleet that starts or fails changes each instance once.
+const SAME_INSTANCE_MAX: usize = 8;
+
+/// The possible cost of the commands that a team has in flight. It is rarely spent, and its first measurement stops the
+/// next commands, so it can be much higher than a share.
+const POSSIBLE_IN_FLIGHT_MAX: Duration = Duration::from_millis(500);
+
 /// The cost that the callers of this member share.
 ///
 /// A heavy command passes the queues of its caller, of its team and of the member, each in the order of arrival. Each
 /// queue passes one share on to the next queue. So callers and teams get equal time, and not equal numbers of commands.
 #[derive(Debug, Clone)]
 pub(super) struct Budget {
+    /// For light and for heavy estimates.
+    of_instances: [Arc<FairQueue>; 2],
+    /// For light and for heavy estimates.
+    possible_of_teams: [Arc<FairQueue>; 2],
     light_windows: Arc<Windows>,
     light: Arc<FairQueue>,
     heavy_of_callers: Arc<FairQueue>,
@@ -59,7 +71,7 @@ pub(super) struct Budget {
 /// The part of the budget that a command occupies, until this is dropped.
 #[derive(Debug)]
 pub(crate) struct Reservation {
-    _admissions: [Option<Admission>; 4],
+    _admissions: [Option<Admission>; 6],
     place: Place,
     cost: Cost,
     corrections: Arc<Corrections>,
@@ -70,12 +82,14 @@ pub(crate) struct Reservation {
 impl Budget {
     pub(super) fn new(has_late_voter: watch::Receiver<bool>) -> Self {
         let in_turn = |capacity| Arc::new(FairQueue::new(capacity, capacity));
-        let shares = || Arc::new(FairQueue::for_each_caller(micros(HEAVY_SHARE)));
+        let for_each = |share| Arc::new(FairQueue::for_each_caller(share));
         Self {
+            of_instances: [SAME_INSTANCE_MAX; 2].map(for_each),
+            possible_of_teams: [micros(POSSIBLE_IN_FLIGHT_MAX); 2].map(for_each),
             light_windows: Arc::default(),
             light: in_turn(micros(LIGHT_IN_FLIGHT_MAX)),
-            heavy_of_callers: shares(),
-            heavy_of_teams: shares(),
+            heavy_of_callers: for_each(micros(HEAVY_SHARE)),
+            heavy_of_teams: for_each(micros(HEAVY_SHARE)),
             heavy_windows: Arc::default(),
             heavy: in_turn(micros(HEAVY_SHARES * HEAVY_SHARE)),
             reading_writes: in_turn(READING_WRITES_MAX),
@@ -90,6 +104,17 @@ impl Budget {
 
     /// Waits for the turn of the caller, and for room in the budget.
     pub(super) async fn reserve(&self, cost: &Cost) -> Reservation {
+        let (mut of_instance, mut possible, class) = (None, None, class_of(cost));
+        if let Some(instance) = cost.instance {
+            of_instance = Some(self.of_instances[class].enter(instance, 1).await);
+        }
+        if cost.possible > LIGHT_COST_MAX {
+            possible = Some(
+                self.possible_of_teams[class]
+                    .enter(cost.team, micros(cost.possible))
+                    .await,
+            );
+        }
         let (first, light_place) = self.enter_first_queue(cost).await;
         let (mut of_team, mut reading, mut of_member) = (None, None, None);
         let place = if let Some(place) = light_place {
@@ -107,7 +132,7 @@ impl Budget {
             place
         };
         Reservation {
-            _admissions: [Some(first), of_team, reading, of_member],
+            _admissions: [of_instance, possible, Some(first), of_team, reading, of_member],
             place,
             cost: *cost,
             corrections: Arc::clone(self.corrections_for(cost)),
@@ -143,7 +168,13 @@ impl Budget {
 
     fn is_slowed(&self, cost: &Cost) -> bool {
         let has_late_voter = *self.has_late_voter.borrow();
-        has_late_voter && self.apply_time(cost) >= SLOWED_APPLY_MIN
+        // A failed instance gets traffic while the report of its failure waits.
+        let slowed_min = if cost.takes_out {
+            LIGHT_COST_MAX
+        } else {
+            SLOWED_APPLY_MIN
+        };
+        has_late_voter && self.apply_time(cost) >= slowed_min
     }
 
     /// Without this wait, one team could leave a slower voter ever further behind, until it serves no team.
@@ -154,7 +185,7 @@ impl Budget {
     }
 
     fn corrections_for(&self, cost: &Cost) -> &Arc<Corrections> {
-        &self.corrections[usize::from(cost.apply.max(cost.transfer) > LIGHT_COST_MAX)]
+        &self.corrections[class_of(cost)]
     }
 
     fn apply_time(&self, cost: &Cost) -> Duration {
@@ -165,6 +196,11 @@ impl Budget {
     fn charge(&self, cost: &Cost) -> usize {
         micros(self.apply_time(cost).max(cost.transfer).min(HEAVY_SHARE))
     }
+}
+
+/// 0 for a light estimate, and 1 for a heavy estimate.
+fn class_of(cost: &Cost) -> usize {
+    usize::from(cost.apply.max(cost.transfer) > LIGHT_COST_MAX)
 }
 
 fn micros(time: Duration) -> usize {
@@ -180,6 +216,12 @@ impl Reservation {
         let apply_time = apply_time.min(HEAVY_SHARE);
         self.corrections.record(self.cost.caller, self.cost.apply, apply_time);
         self.place.record(apply_time);
+    }
+
+    /// Records that this member has reached no leader. The window grows, so that an isolated member refuses the backlog
+    /// of the team while its callers have time to use another member.
+    pub(crate) fn record_refusal(&self) {
+        self.place.record(Duration::ZERO);
     }
 
     /// Records that the leader has not applied the command in time.

@@ -60,6 +60,9 @@ fn write_keys(transaction: Transaction) -> Command {
 fn cost_us(micros: u64) -> Cost {
     Cost {
         apply: Duration::from_micros(micros),
+        possible: Duration::ZERO,
+        instance: None,
+        takes_out: false,
         transfer: Duration::ZERO,
         caller: CALLER,
         team: CALLER,
@@ -136,6 +139,17 @@ async fn backlog_of_a_team_with_many_tokens_leaves_permits_to_another_team() {
     assert!(enter(sent_by(OTHER, cost_us(20))).is_some());
 }
 
+#[tokio::test(start_paused = true)]
+async fn write_that_gets_room_only_at_its_deadline_is_rejected() {
+    let (gate, limit, cost) = (new_gate(Limits::default()), deadline(LONG), cost_us(50_000));
+    let running = fill(&gate, CALLER, cost);
+    let mut waiting = pin!(gate.reserve(&cost, &limit));
+    assert!(waiting.as_mut().now_or_never().is_none());
+    tokio::time::advance(LONG).await;
+    drop(running);
+    assert_eq!(waiting.await.unwrap_err(), Error::DeadlineExceeded);
+}
+
 #[tokio::test]
 async fn write_without_time_is_rejected() {
     let gate = new_gate(Limits::default());
@@ -168,7 +182,8 @@ async fn commands_in_flight_are_limited_by_their_cost() {
     let name: KeyName = "a".parse().unwrap();
     for (command, len, count) in [
         (write_keys(transaction().delete(name)), 50, 5_000),
-        (register(0), 64 << 10, 8),
+        (register(0), 50, 8),
+        (register(0), 128 << 10, 4),
         (register(0), 1 << 20, 1),
         (
             Command::Batch {
@@ -187,6 +202,55 @@ async fn commands_in_flight_are_limited_by_their_cost() {
         let cost = Cost::of(CALLER, &command, len, &State::default());
         assert_eq!(fill(&gate, CALLER, cost).len(), count, "{command:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn repeated_changes_of_an_instance_delay_neither_other_instances_nor_other_teams() {
+    let gate = new_gate(Limits::default());
+    let in_flight = [(CALLER, 0), (CALLER, 1), (OTHER, 0)].map(|(caller, id)| {
+        let cost = Cost::of(caller, &register(id), 50, &State::default());
+        fill(&gate, caller, cost)
+    });
+    assert_eq!(in_flight.each_ref().map(Vec::len), [8; 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn possible_cost_limits_the_light_commands_of_each_team() {
+    let gate = new_gate(Limits::default());
+    let cost = Cost {
+        possible: Duration::from_millis(25),
+        ..cost_us(20)
+    };
+    let in_flight = [CALLER, OTHER].map(|caller| fill(&gate, caller, cost));
+    assert_eq!(in_flight.each_ref().map(Vec::len), [20; 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn light_command_passes_heavy_commands_for_the_same_instance_and_service() {
+    let (gate, limit) = (new_gate(Limits::default()), deadline(LONG));
+    let [light, heavy] = [20, 30_000].map(|micros| Cost {
+        possible: Duration::from_millis(100),
+        instance: Some(token(1)),
+        ..cost_us(micros)
+    });
+    let mut backlog: Vec<_> = (0..10).map(|_| Box::pin(gate.reserve(&heavy, &limit))).collect();
+    let _running: Vec<_> = backlog.iter_mut().filter_map(|it| it.as_mut().now_or_never()).collect();
+    assert!(gate.reserve(&light, &limit).now_or_never().is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn isolated_member_refuses_a_burst_within_a_second() {
+    let (gate, limit, cost) = (new_gate(Limits::default()), deadline(LONG), cost_us(20));
+    let (script, _) = ScriptedConsensus::new(None);
+    script.isolate();
+    let (route, started) = (Route::new(script), tokio::time::Instant::now());
+    let write = || async {
+        let submission = Submission::reserved(Bytes::new(), gate.reserve(&cost, &limit).await?);
+        route.propose(submission, Retry::NotIdempotent, &limit).await
+    };
+    let results = futures::future::join_all((0..2_000).map(|_| write())).await;
+    assert!(results.iter().all(|result| *result == Err(Error::NoLeader)));
+    assert!(started.elapsed() < Duration::from_secs(1), "{:?}", started.elapsed());
 }
 
 #[tokio::test(start_paused = true)]
@@ -380,4 +444,25 @@ async fn late_voter_slows_costly_commands_for_a_limited_time() {
     assert!(waiting.as_mut().now_or_never().is_none());
     is_late.send_replace(false);
     assert!(waiting.now_or_never().is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn late_voter_does_not_slow_a_light_command_that_takes_an_instance_out() {
+    let (is_late, limit) = (watch::Sender::new(true), deadline(LONG));
+    let gate = Gate::new(Limits::default(), is_late.subscribe());
+    let deregister = Command::Mutate(Mutation::Deregister {
+        key: key(0),
+        generation: None,
+    });
+    for (command, micros, is_slowed) in [
+        (&deregister, 500, false),
+        (&deregister, 2_000, true),
+        (&register(0), 500, true),
+    ] {
+        let cost = Cost {
+            apply: Duration::from_micros(micros),
+            ..Cost::of(CALLER, command, 50, &State::default())
+        };
+        assert_eq!(gate.reserve(&cost, &limit).now_or_never().is_none(), is_slowed);
+    }
 }

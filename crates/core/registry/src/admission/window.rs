@@ -16,11 +16,14 @@ use crate::{Admission, CallerKey, FairQueue};
 /// The window of a team without measurements. This many changes of the largest service take about half a second.
 const FIRST_SIZE: usize = 16;
 
-/// Limits the harm if a full window turns costly at once. With syncs of 20 ms, it allows 10,000 writes a second.
+/// Limits the harm if a full window turns costly at once. Larger windows commit no faster while round trips are short.
 const SIZE_MAX: usize = 512;
 
-/// The places that a cheap command adds to a full window. A burst reaches the largest window in three round trips.
-const GROWTH: usize = 3;
+/// With slow disks or links, a window may have a place for each such part of a round trip: 2,500 writes a second.
+const TIME_PER_PLACE: Duration = Duration::from_micros(400);
+
+/// The places that a cheap command adds to a full window. A burst gets 512 places after two round trips.
+const GROWTH: usize = 7;
 
 /// A window shrinks while applying its commands would take longer than this.
 const APPLY_TIME_MAX: Duration = Duration::from_millis(100);
@@ -58,6 +61,7 @@ struct Size {
 pub(super) struct Place {
     window: Arc<Window>,
     _admission: Admission,
+    since: Instant,
 }
 
 // === impl Windows ===
@@ -69,6 +73,7 @@ impl Windows {
         Place {
             _admission: window.queue.enter(caller, 1).await,
             window,
+            since: Instant::now(),
         }
     }
 
@@ -145,10 +150,16 @@ impl Place {
         let places = match usize::try_from(surplus).unwrap_or(usize::MAX).min(size.places / 2) {
             0 if window.queue.used() < size.places => return,
             0 if size.places < FIRST_SIZE => size.places + 1,
-            0 => SIZE_MAX.min(size.places + GROWTH),
+            0 => (size.places + GROWTH).min(self.size_max()).max(size.places),
             surplus => size.places - surplus,
         };
         window.resize(&mut size, places);
+    }
+
+    /// The size up to which the round trip of this command lets its window grow.
+    fn size_max(&self) -> usize {
+        let places = self.since.elapsed().as_micros() / TIME_PER_PLACE.as_micros();
+        SIZE_MAX.max(usize::try_from(places).unwrap_or(usize::MAX))
     }
 
     /// Takes back the growth of the window, because the command got no result, possibly behind costly commands.

@@ -9,8 +9,8 @@ use std::{
 };
 
 use quorate_model::{
-    AnyOverrideTarget, CheckName, GuardScope, Health, InstanceId, InstanceKey, InstanceSpec, LeaseId, Metadata,
-    ServiceKey, Verdict,
+    AnyOverrideTarget, CheckName, FeatureLevel, GuardScope, Health, InstanceId, InstanceKey, InstanceSpec, LeaseId,
+    Metadata, ServiceKey, Verdict,
     keys::{self, Key, KeyScope, PackedEntry, TransactionParts, limits::VALUE_LEN_MAX},
     traffic::{ExactWeights, Scale},
 };
@@ -18,7 +18,7 @@ use quorate_model::{
 use super::State;
 use crate::{
     Command, ConsulCommand, CopyWrite, LeaseRecord, Mutation, Operation, Service, Verb, Verbs,
-    traffic::{NODES, stated_weights, states_maintenance},
+    traffic::{NODES, host_of, stated_weights, states_maintenance},
 };
 
 /// The write of an instance, a check, a key or a lease.
@@ -48,11 +48,8 @@ const PREFIX: Duration = Duration::from_micros(500);
 /// A command that examines as many objects as an entry may. An estimate stops counting at this time, to stay cheap.
 const FULL_ENTRY: Duration = Duration::from_millis(50);
 
-/// The instances that a node is assumed to have until the first failure of a node builds the index of all nodes.
-const ON_UNINDEXED_NODE: usize = 1_024;
-
-/// The instances that commands in flight are assumed to add to a service or a node. Overrides and guards of a service,
-/// and failures of a node, are thus heavy even if the view has no instances yet.
+/// The instances that commands in flight are assumed to add to a service. Overrides and guards of a service are thus
+/// heavy even if the view has no instances yet.
 const ADDED_MEANWHILE: usize = 400;
 
 /// A change of all instances of a smaller service costs a few writes, so its weights are not parsed.
@@ -61,14 +58,26 @@ const LARGE_SERVICE_MIN: usize = 32;
 /// The serving instances above the minimum with which no failover is expected before a command is applied.
 const FAILOVER_MARGIN: usize = 256;
 
+/// The time that an optimized build needs to apply a command.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ApplyTime {
+    /// In a state like the current state. Never zero.
+    pub expected: Duration,
+    /// If earlier commands take so many instances out of traffic that this command causes a failover, or changes the
+    /// scale of weights. Zero for services without standby copies and large weights.
+    pub possible: Duration,
+}
+
 /// The sum of the parts of a command.
 struct Estimate<'a> {
     state: &'a State,
     time: Duration,
     /// The time for each instance of these services. An entry visits a service once, however many items it has.
     services: BTreeMap<ServiceKey, Duration>,
-    /// The nodes that may warn or fail after the command.
-    impaired: BTreeSet<InstanceId>,
+    /// The possible time for each service.
+    possible: BTreeMap<ServiceKey, Duration>,
+    /// Whether the command states that a node warns or fails.
+    impairs_node: bool,
     /// The registered checks of nodes without a result. Such a check fails its node, unless the same batch reports a
     /// result, as the Consul API does.
     unknown_checks: BTreeSet<(InstanceId, CheckName)>,
@@ -77,21 +86,33 @@ struct Estimate<'a> {
 // === impl State ===
 
 impl State {
-    /// Estimates the time that an optimized build needs to apply `command` to a state like this one. Never zero.
-    pub fn estimate_apply_time(&self, command: &Command) -> Duration {
+    /// Estimates the time to apply `command`.
+    pub fn estimate_apply_time(&self, command: &Command) -> ApplyTime {
         let mut estimate = Estimate {
             state: self,
             time: Duration::ZERO,
             services: BTreeMap::new(),
-            impaired: BTreeSet::new(),
+            possible: BTreeMap::new(),
+            impairs_node: false,
             unknown_checks: BTreeSet::new(),
         };
         estimate.add_command(command);
-        estimate.add_impaired_nodes();
+        if estimate.impairs_node || !estimate.unknown_checks.is_empty() {
+            estimate.add(self.unindexed_instances(), AFFECTED);
+        }
         for (key, each) in std::mem::take(&mut estimate.services) {
             estimate.add(self.catalog.service(&key).map_or(0, |it| it.len()), each);
         }
-        estimate.time.max(WRITE)
+        ApplyTime {
+            expected: estimate.time.max(WRITE),
+            possible: estimate.possible.values().sum(),
+        }
+    }
+
+    /// The instances that may be on any node, until the first record of a node builds their index.
+    fn unindexed_instances(&self) -> usize {
+        let is_unindexed = self.feature_level >= FeatureLevel::TRAFFIC && !self.traffic.has_index();
+        usize::from(is_unindexed) * self.instance_count()
     }
 }
 
@@ -99,8 +120,13 @@ impl State {
 
 impl Estimate<'_> {
     fn add(&mut self, count: usize, each: Duration) {
-        let time = each.saturating_mul(u32::try_from(count).unwrap_or(u32::MAX));
-        self.time = self.time.saturating_add(time);
+        self.time = self.time.saturating_add(times(count, each));
+    }
+
+    /// Notes that the command may examine the whole service, and change this many instances.
+    fn add_possible(&mut self, service: &Service, changed: usize) {
+        let time = self.possible.entry(service.key().clone()).or_default();
+        *time = (times(service.len(), EXAMINED) + times(changed, AFFECTED)).max(*time);
     }
 
     fn add_each<T>(&mut self, objects: impl Iterator<Item = T>, each: Duration) {
@@ -193,9 +219,12 @@ impl Estimate<'_> {
         if service.has_standby() || service.has_demoted() {
             self.add_failover(service);
         }
-        // The search for the scale ends at an available instance that needs the scale, and there may be none.
-        if state.traffic.coarsest(&service_key).is_some() {
-            self.add_service(service_key, EXAMINED);
+        // The search for the scale ends at the first available instance that needs the scale.
+        if let Some((_, count)) = state.traffic.coarsest(&service_key) {
+            self.add_possible(service, 0);
+            if 2 * serving_among(service, count) < service.len() {
+                self.add_service(service_key, EXAMINED);
+            }
         }
         if let Some(stored) = service.get(&key.id) {
             self.add_spec(stored.spec());
@@ -226,13 +255,18 @@ impl Estimate<'_> {
         let Some(weights) = weights else { return };
         let needed = Scale::fitting(weights.at(Health::Passing).max(weights.at(Health::Warning)));
         let (coarsest, count) = self.state.traffic.coarsest(service.key()).unwrap_or((Scale::Fine, 0));
-        if needed > coarsest || needed == coarsest && count == 1 {
+        if needed == Scale::Fine || self.state.feature_level < FeatureLevel::TRAFFIC {
+            return;
+        }
+        self.add_possible(service, service.len());
+        if needed > coarsest || needed == coarsest && serving_among(service, count) <= 1 {
             self.add_service(service.key().clone(), AFFECTED);
         }
     }
 
     fn add_failover(&mut self, service: &Service) {
         let (state, key) = (self.state, service.key());
+        self.add_possible(service, service.reserves());
         let is_near = service.serving() <= usize::from(state.min_available(key).get()) + FAILOVER_MARGIN;
         if is_near || !state.overrides.of_service(key).is_empty() {
             self.add_service(key.clone(), EXAMINED);
@@ -242,16 +276,15 @@ impl Estimate<'_> {
     /// Adds the instances on the node whose record is changed. A host name has lost its letter case.
     fn add_node(&mut self, node: &InstanceId) {
         let state = self.state;
-        let host: Option<InstanceId> = node.as_str().to_ascii_lowercase().parse().ok();
-        for id in host.iter().filter(|host| *host != node).chain([node]) {
-            self.add_each(state.traffic.indexed_on(id).into_iter().flatten(), AFFECTED);
+        for id in BTreeSet::from([node, &host_of(node)]) {
+            self.add_each(state.traffic.instances_on(id), AFFECTED);
         }
     }
 
     fn note_node_health(&mut self, mutation: &Mutation) {
         let node = &mutation.key().id;
         if states_impairment(mutation) {
-            self.impaired.insert(node.clone());
+            self.impairs_node = true;
         } else if let Mutation::Register { spec, .. } = mutation {
             let checks = spec.checks().iter().enumerate();
             let unknown = checks.filter(|(index, _)| spec.checks().options(*index).initial.is_none());
@@ -259,21 +292,6 @@ impl Estimate<'_> {
                 .extend(unknown.map(|(_, check)| (node.clone(), check.name.clone())));
         } else if let Mutation::ReportCheck { check, .. } = mutation {
             self.unknown_checks.remove(&(node.clone(), check.clone()));
-        }
-    }
-
-    /// Adds the instances that the view does not show on the nodes that may warn or fail.
-    fn add_impaired_nodes(&mut self) {
-        while let Some((node, _)) = self.unknown_checks.pop_first() {
-            self.impaired.insert(node);
-        }
-        if !self.impaired.is_empty() {
-            self.add(ADDED_MEANWHILE, AFFECTED);
-        }
-        while let Some(node) = self.impaired.pop_first() {
-            if self.state.traffic.indexed_on(&node).is_none() {
-                self.add(self.state.instance_count().min(ON_UNINDEXED_NODE), AFFECTED);
-            }
         }
     }
 
@@ -388,6 +406,15 @@ impl Estimate<'_> {
             self.add_lease(holder.lease);
         }
     }
+}
+
+fn times(count: usize, each: Duration) -> Duration {
+    each.saturating_mul(u32::try_from(count).unwrap_or(u32::MAX))
+}
+
+/// How many of `count` instances of a service are certain to serve.
+fn serving_among(service: &Service, count: usize) -> usize {
+    (service.serving() + count).saturating_sub(service.len())
 }
 
 /// Whether a mutation of its record states that a node warns or fails.

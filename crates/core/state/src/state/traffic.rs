@@ -10,7 +10,7 @@ use quorate_model::{
 use super::State;
 use crate::{
     Event,
-    traffic::{self, NODES, Scales, needed_scale},
+    traffic::{self, NODES, Scales, host_of, needed_scale},
 };
 
 impl State {
@@ -29,8 +29,10 @@ impl State {
 
     /// Whether a record with this id would affect an instance.
     pub(crate) fn has_instances_on(&mut self, node: &InstanceId) -> bool {
-        let host: Option<InstanceId> = node.as_str().to_ascii_lowercase().parse().ok();
-        (host.iter().chain([node])).any(|id| !self.traffic.instances_on(id, &self.catalog).is_empty())
+        self.traffic.build_index(&self.catalog);
+        [node, &host_of(node)]
+            .into_iter()
+            .any(|id| self.traffic.instances_on(id).next().is_some())
     }
 
     pub(crate) fn scales(&self) -> &Scales {
@@ -103,6 +105,11 @@ impl State {
         if let Some(records) = records.as_ref().filter(|_| settles_all) {
             nodes.extend(records.instances().map(|record| record.key().id.clone()));
         }
+        if !nodes.is_empty() {
+            // Before a node fails, so that the estimate for its failure knows its instances.
+            self.traffic.build_index(&self.catalog);
+        }
+        let (mut changed, mut hosts) = (BTreeSet::new(), BTreeSet::new());
         for node in nodes {
             let record = records.as_ref().and_then(|records| records.get(&node));
             let record = record.filter(|record| record.origin().is_none());
@@ -115,11 +122,15 @@ impl State {
             self.traffic
                 .impaired
                 .extend(health.map(|health| (node.clone(), health)));
-            let mut keys = self.traffic.instances_on(&node, &self.catalog);
-            let host: Option<InstanceId> = node.as_str().to_ascii_lowercase().parse().ok();
-            if let Some(host) = host.filter(|host| *host != node) {
-                keys.extend(self.traffic.instances_on(&host, &self.catalog));
-            }
+            hosts.insert(host_of(&node));
+            changed.insert(node);
+        }
+        // Only now, so that an entry visits an instance once, however many spellings of its host have changed.
+        for host in &hosts {
+            self.traffic.settle_spellings(host);
+        }
+        for node in changed.union(&hosts) {
+            let keys: Vec<_> = self.traffic.instances_on(node).cloned().collect();
             for key in keys {
                 events.extend(self.instance(&key).and_then(|instance| self.derive_again(&instance)));
             }

@@ -16,8 +16,14 @@ use crate::{
 
 /// The estimate as a multiple of that of the cheapest write.
 fn writes(node: &Node, command: &Command) -> f64 {
-    let [cheapest, time] = [&grant("any", 1), command].map(|it| node.state.estimate_apply_time(it));
+    let [cheapest, time] = [&grant("any", 1), command].map(|it| node.state.estimate_apply_time(it).expected);
     time.div_duration_f64(cheapest)
+}
+
+/// The same for the time that other commands in flight can cause.
+fn possible_writes(node: &Node, command: &Command) -> f64 {
+    let [cheapest, time] = [&grant("any", 1), command].map(|it| node.state.estimate_apply_time(it));
+    time.possible.div_duration_f64(cheapest.expected)
 }
 
 #[test]
@@ -34,6 +40,7 @@ fn size_of_a_service_counts_only_for_commands_that_examine_the_service() {
         drain("0", 500),
     ] {
         assert!(writes(&large, &command) < 2.0, "{command:?}");
+        assert!(large.state.estimate_apply_time(&command).possible.is_zero());
     }
     for (setup, command) in [
         (plain(), set_version("1", VersionEffect::Disable, 0, true)),
@@ -95,7 +102,7 @@ fn lease_and_node_count_with_their_instances() {
     assert!(writes(&node, &Command::RevokeLease { id: lease_of_node }) > 20.0);
     assert!(writes(&node, &set_node("a", Verdict::Passing)) > 20.0);
     assert!(writes(&node, &set_node("A", Verdict::Passing)) > 20.0);
-    assert!(writes(&node, &set_node("empty", Verdict::Passing)) < 3.0);
+    assert!(writes(&node, &set_node("empty", Verdict::Critical)) < 3.0);
 }
 
 #[test]
@@ -104,16 +111,33 @@ fn large_weights_count_with_their_service_even_if_all_instances_have_them() {
     for id in 0..1_000 {
         node.apply(&register_in_consul(&format!("a:{id}"), 10_000));
     }
-    assert!(writes(&node, &drain("a:0", 500)) > 20.0);
+    assert!(writes(&node, &drain("a:0", 500)) < 2.0);
+    assert!(possible_writes(&node, &drain("a:0", 500)) > 150.0);
+    for id in 1..1_000 {
+        node.apply(&drain(&format!("a:{id}"), 500));
+    }
+    assert!(writes(&node, &drain("a:0", 500)) > 150.0, "the scale changes");
 }
 
 #[test]
-fn change_of_a_whole_service_or_node_counts_instances_that_may_be_in_flight() {
+fn failure_of_a_node_counts_all_instances_until_any_node_has_a_record() {
+    let mut node = Node::at_level(FeatureLevel::TRAFFIC);
+    for id in 0..2_000 {
+        node.apply(&register_in_consul(&format!("a:{id}"), 1));
+    }
+    let failure = |node: &Node, name| writes(node, &set_node(name, Verdict::Critical));
+    assert!(failure(&node, "a") > 300.0);
+    node.apply(&set_node("b", Verdict::Passing));
+    assert!(failure(&node, "a") > 300.0);
+    assert!(failure(&node, "b") < 4.0);
+}
+
+#[test]
+fn change_of_a_whole_service_counts_instances_that_may_be_in_flight() {
     let node = Node::at_level(FeatureLevel::TRAFFIC);
     for command in [
         set_version("1", VersionEffect::Disable, 0, true),
         raise_guard(web_scope(), 1_000),
-        set_node("a", Verdict::Critical),
     ] {
         assert!(writes(&node, &command) > 50.0, "{command:?}");
     }
@@ -128,6 +152,7 @@ fn standby_copies_count_only_near_a_failover() {
             node.apply(&register(&id.to_string(), spec(parts(80))));
         }
         assert_eq!(writes(&node, &deregister("0", None)) > 2.0, is_near);
+        assert!(possible_writes(&node, &deregister("0", None)) > 2.0);
     }
 }
 

@@ -13,8 +13,9 @@ use crate::{
     changes::{all_instances, apply_changes},
     governance::{set_minimum, set_version},
     samples::{
-        LEADERSHIP, Node, clear_override, deregister, drain, drop_guard, key, lapse, parts, position, raise_guard,
-        register, register_with_ttl, revive, set_override, snapshot_round_trip, spec, ttl, web, weight_target,
+        LEADERSHIP, Node, batch, clear_override, deregister, drain, drop_guard, key, lapse, parts, position,
+        raise_guard, register, register_with_ttl, revive, set_override, snapshot_round_trip, spec, ttl, web,
+        weight_target,
     },
 };
 
@@ -125,6 +126,55 @@ fn instance_of_another_api_is_on_the_node_with_its_address() {
         node.apply(&register("a", spec(SpecParts::new(endpoint.into()))));
         node.apply(&set_node(name, Verdict::Critical));
         assert_eq!(weights(&node), [0], "{address}");
+    }
+}
+
+/// A state with instances at the host `localhost`.
+fn at_localhost(instances: usize) -> Node {
+    let mut node = Node::at_level(FeatureLevel::TRAFFIC);
+    let mut endpoint = parts(80).endpoints.as_slice()[0].clone();
+    endpoint.address = "localhost".parse().unwrap();
+    for id in 0..instances {
+        node.apply(&register(
+            &id.to_string(),
+            spec(SpecParts::new(endpoint.clone().into())),
+        ));
+    }
+    node
+}
+
+/// One of the 512 spellings of `localhost`.
+fn spelling(number: usize) -> String {
+    let in_case = |(index, letter): (usize, char)| match number >> index & 1 {
+        0 => letter.to_ascii_uppercase(),
+        _ => letter,
+    };
+    "localhost".chars().enumerate().map(in_case).collect()
+}
+
+#[test]
+fn batch_with_many_spellings_of_a_host_changes_each_instance_once() {
+    let mut node = at_localhost(20);
+    let verdict = |number| [Verdict::Warning, Verdict::Critical][usize::from(number == 7)];
+    let records = (0..200).map(|number| set_node(&spelling(number), verdict(number)));
+    assert_eq!(node.apply(&batch(None, records.collect())).1.len(), 200 + 20);
+    assert_eq!(weights(&node), [0; 20]);
+    node.apply(&set_node(&spelling(7), Verdict::Passing));
+    assert!(!weights(&node).contains(&0));
+}
+
+#[test]
+fn failing_spelling_of_a_host_decides_beside_an_expired_spelling_that_the_instance_outlives() {
+    for (failing, expired) in [(0, 1), (1, 0)] {
+        let mut node = at_localhost(1);
+        let instance = node.state.instance(&key("0")).unwrap();
+        node.apply(&set_node(&spelling(expired), Verdict::Passing));
+        let lease = node.state.revision().get();
+        node.apply(&lapse(&[(lease, lease)]));
+        node.apply(&register("1", instance.spec().clone()));
+        assert_eq!(weights(&node), [0, 100]);
+        node.apply(&set_node(&spelling(failing), Verdict::Critical));
+        assert_eq!(weights(&node), [0, 0]);
     }
 }
 

@@ -36,8 +36,23 @@ fn drain(windows: &Windows, rounds: usize, apply_time: impl Fn(usize) -> Duratio
 #[tokio::test(start_paused = true)]
 async fn window_of_a_backlog_of_cheap_commands_grows_up_to_its_limit() {
     let windows = Windows::default();
-    assert_eq!(drain(&windows, 5, |_| CHEAP), [16, 64, 256, 512, 512]);
+    assert_eq!(drain(&windows, 4, |_| CHEAP), [16, 128, 512, 512]);
     assert_eq!(fill(&windows, CallerKey::Administrator).len(), FIRST_SIZE);
+}
+
+#[tokio::test(start_paused = true)]
+async fn window_grows_further_while_round_trips_are_long() {
+    let windows = Windows::default();
+    drain(&windows, 3, |_| CHEAP);
+    let in_flight = fill(&windows, TEAM);
+    let mut backlog: Vec<_> = (0..2_000).map(|_| windows.enter(TEAM, TEAM).boxed()).collect();
+    assert!(backlog.iter_mut().all(|it| unconstrained(it).now_or_never().is_none()));
+    advance(Duration::from_millis(400)).await;
+    for place in in_flight {
+        place.record(CHEAP);
+    }
+    let admitted = backlog.iter_mut().filter_map(|it| unconstrained(it).now_or_never());
+    assert_eq!(admitted.collect::<Vec<_>>().len(), 1_000);
 }
 
 #[tokio::test(start_paused = true)]
@@ -53,7 +68,7 @@ async fn window_shrinks_for_costly_commands_and_recovers() {
 async fn cheap_commands_do_not_hide_costly_commands() {
     let windows = Windows::default();
     let sizes = drain(&windows, 20, |number| if number % 4 == 3 { COSTLY } else { CHEAP });
-    assert!(sizes.iter().all(|size| *size <= 2 * FIRST_SIZE), "{sizes:?}");
+    assert!(sizes.iter().all(|size| *size < SIZE_MAX / 4), "{sizes:?}");
 }
 
 #[tokio::test(start_paused = true)]
