@@ -30,6 +30,13 @@ pub(crate) use deadlines::Action;
 pub(crate) use table::Table;
 pub(crate) use topics::Topic;
 
+/// The changes that are applied one by one without a pause: about 100 ms, in which the thread renews no lease. A rebuild
+/// wakes all blocking queries, so it replaces only a longer backlog, such as that of a large node that fails repeatedly.
+const BACKLOG_MAX: usize = 16_384;
+
+/// The unchanged instances that a rebuild passes in the time of one change.
+const INSTANCES_PER_CHANGE: usize = 4;
+
 /// The index of a member.
 #[derive(Debug)]
 pub(crate) struct Index {
@@ -113,6 +120,14 @@ impl Index {
             match change {
                 CatalogChange::Replaced(catalog) => replaced = Some(catalog),
                 CatalogChange::Batches(pulled) => batches.extend(pulled),
+            }
+        }
+        let backlog: usize = batches.iter().map(|batch| batch.items.len()).sum();
+        if backlog > BACKLOG_MAX.max(entries.instances.len() / INSTANCES_PER_CHANGE) {
+            replaced = Some(self.follower.catalog());
+            let items = batches.iter().flat_map(|batch| batch.items.iter());
+            for after in items.filter_map(|item| item.instance()?.after.as_ref()) {
+                entries.deadlines.note_recoveries(after);
             }
         }
         let now = self.clock.now();

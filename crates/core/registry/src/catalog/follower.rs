@@ -62,6 +62,11 @@ impl CatalogFollower {
         self.consensus.hub().wait_processed(revision).await;
     }
 
+    /// The current state, which contains all changes that were pulled.
+    pub fn catalog(&self) -> ReadableCatalog {
+        ReadableCatalog::new(self.consensus.view(), Grants::Everything)
+    }
+
     /// The next change, if there is one.
     pub fn pull(&self) -> Option<CatalogChange> {
         loop {
@@ -70,7 +75,7 @@ impl CatalogFollower {
                 SessionUpdate::Progress(..) => {}
                 SessionUpdate::Reset(id, _, _) => {
                     // Later changes are sent as batches, because the subscription exists already.
-                    let catalog = ReadableCatalog::new(self.consensus.view(), Grants::Everything);
+                    let catalog = self.catalog();
                     self.session.snapshot_sent(id, catalog.revision());
                     return Some(CatalogChange::Replaced(catalog));
                 }

@@ -80,6 +80,18 @@ impl Deadlines {
         }
     }
 
+    /// Ends the times of the checks that are not critical in an intermediate state of an instance.
+    pub(super) fn note_recoveries(&mut self, instance: &ResolvedInstance) {
+        let is_critical = |name: &CheckName| {
+            let mut checks = instance.instance.checks();
+            checks
+                .any(|(check, state)| check.name == *name && matches!(state.health, Health::Critical | Health::Unknown))
+        };
+        if let Some(pending) = self.0.get_mut(instance.key()) {
+            pending.critical.retain(|check| is_critical(&check.name));
+        }
+    }
+
     pub(super) fn remove(&mut self, key: &InstanceKey) {
         self.0.remove(key);
     }
