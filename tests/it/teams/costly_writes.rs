@@ -23,6 +23,10 @@ const INSTANCES: usize = 4_000;
 
 /// A member with the service `a-large`, whose instances are on one node, and the API of the neighbour.
 async fn start() -> (Site, HttpApi) {
+    start_with(registration).await
+}
+
+async fn start_with(registration: fn(usize) -> Value) -> (Site, HttpApi) {
     let site = Site::start(ProcessEnvironment::default(), "a").await;
     let rules = ["register default/a*", "operate default/a*", "register consul/nodes"];
     call(&site.admin, "PUT /v1/roles/teama", json!({"rules": rules})).await;
@@ -55,12 +59,20 @@ async fn receive_first(mut flood: FuturesUnordered<Pending>, status: u16) -> Fut
     flood
 }
 
-/// Sends a flood of requests that end with `status`.
-async fn assert_overtaken(line: &str, body: impl Fn(u64) -> Value, status: u16) {
-    let (site, neighbour) = start().await;
+/// Sends cheap writes, which enlarge the window of the team, and then a flood of requests that end with `status`.
+async fn assert_overtaken((site, neighbour): (Site, HttpApi), line: &str, body: impl Fn(u64) -> Value, status: u16) {
     let api = site.native().await;
     let (first, text) = api.send(line, body(FLOOD).to_string()).await;
     assert_eq!(first, status, "{text}");
+    for _ in 0..3 {
+        let cheap = |id| {
+            (
+                format!("PUT /v1/services/a-small/instances/{id}"),
+                json!({"endpoints": [{"address": "127.8.8.8", "port": 80}]}),
+            )
+        };
+        join_all((0..FLOOD).map(|id| api.call(cheap(id)))).await;
+    }
     let before = write(&neighbour, 1).await;
     let requests = (0..FLOOD).map(|number| api.begin(line, &[], complete(body(number).to_string())));
     let _rest = receive_first(requests.collect(), status).await;
@@ -75,7 +87,7 @@ fn weight_of_version(number: u64) -> Value {
 
 #[tokio::test]
 async fn write_overtakes_overrides_of_a_large_service() {
-    assert_overtaken("PUT /v1/overrides", weight_of_version, 200).await;
+    assert_overtaken(start().await, "PUT /v1/overrides", weight_of_version, 200).await;
 }
 
 #[tokio::test]
@@ -87,7 +99,23 @@ async fn write_overtakes_the_first_failures_of_a_large_node() {
         json!({"endpoints": endpoints(), "checks": Vec::from_iter(checks)})
     };
     let line = "PUT /v1/namespaces/consul/services/nodes/instances/127.9.9.9";
-    assert_overtaken(line, record, 200).await;
+    assert_overtaken(start().await, line, record, 200).await;
+}
+
+#[tokio::test]
+#[ignore = "long: teams"]
+async fn write_overtakes_changes_of_the_scale_of_a_large_service() {
+    // No instance gets traffic, so each result of a check changes the largest weight in effect.
+    let with_large_weight = |id| {
+        let mut item = registration(id);
+        item["register"]["weight"] = json!(65_535);
+        item["register"]["metadata"] = json!({"quorate.weights": "100000/100000"});
+        item["register"]["checks"] = json!([{"name": "up", "reported": {}}]);
+        item
+    };
+    let result = |number| json!({"health": if number % 2 == 1 { "passing" } else { "critical" }});
+    let line = "PUT /v1/services/a-large/instances/0/checks/up";
+    assert_overtaken(start_with(with_large_weight).await, line, result, 200).await;
 }
 
 #[tokio::test]
@@ -114,7 +142,7 @@ async fn heavy_write_overtakes_the_backlog_of_a_team_with_many_tokens() {
 #[ignore = "long: teams"]
 async fn write_overtakes_rejected_overrides() {
     let body = |_| json!({"service": "a-large", "versionDisable": {"version": "1.0.0"}, "reason": "test"});
-    assert_overtaken("PUT /v1/overrides", body, 409).await;
+    assert_overtaken(start().await, "PUT /v1/overrides", body, 409).await;
 }
 
 #[tokio::test]
