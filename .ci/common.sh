@@ -30,11 +30,23 @@ summary() {
     grep -o 'SKIPPED: .*' "$test_log" || true
     printf 'injected faults, and numbers of checked items:\n'
     grep -hoE '(FIRED|COUNT): .*|FIGURE: .* (faults happened|calls) .*' "$test_log" || true
-    if ((status)); then printf 'FAILED in: %s\n' "${failed[*]:-$current}"; else printf 'all green in %d s\n' "$SECONDS"; fi
+    if ((status)); then
+        printf 'FAILED in: %s\n' "${failed[*]:-$current}"
+    elif [[ $current ]]; then # after a signal, the status is that of the last command that has ended
+        printf 'INTERRUPTED in: %s\n' "$current"
+    else
+        printf 'all green in %d s\n' "$SECONDS"
+    fi
     rm -rf "$work"
 }
 current=start
 trap summary EXIT
+
+# Ends a run after its last step.
+finish() {
+    ((${#failed[@]} == 0))
+    current=''
+}
 
 # step NAME COMMAND…: runs the command and records its duration. An error ends the run.
 step() {
