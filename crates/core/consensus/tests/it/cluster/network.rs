@@ -29,6 +29,8 @@ const CHUNKS_IN_FLIGHT_MAX: usize = 64;
 pub(crate) struct Network {
     pub(super) listeners: Mutex<BTreeMap<String, mpsc::UnboundedSender<DuplexStream>>>,
     isolated: Mutex<BTreeSet<String>>,
+    /// Members whose process has ended. Their last tasks must not connect: a heartbeat would show a live leader.
+    ended: Mutex<BTreeSet<String>>,
     /// Pairs of members: the first one's connections to the second one are refused.
     refusing: Mutex<BTreeSet<(String, String)>>,
     /// Number of failed connection attempts.
@@ -81,6 +83,7 @@ impl Network {
     pub(super) fn close(&self, id: u64) {
         let listener = address(id).to_string();
         self.listeners.lock().unwrap().remove(&listener);
+        self.ended.lock().unwrap().insert(listener.clone());
         self.break_connections(|from, to| *from == listener || *to == listener);
     }
 
@@ -151,7 +154,7 @@ impl Network {
 
     pub(super) fn connect(&self, from: &str, to: &str) -> io::Result<BoxIo> {
         let isolated = self.isolated.lock().unwrap();
-        if isolated.contains(from) || isolated.contains(to) {
+        if isolated.contains(from) || isolated.contains(to) || self.ended.lock().unwrap().contains(from) {
             self.refused.fetch_add(1, Ordering::Relaxed);
             return Err(io::ErrorKind::HostUnreachable.into());
         }
