@@ -5,7 +5,8 @@ use std::{pin::pin, time::Duration};
 use futures::FutureExt as _;
 use quorate_consensus::{Applied, ProposeError};
 use quorate_model::{
-    Endpoints, InstanceKey, InstanceSpec, NamespaceName, Revision, SpecParts, Takeover,
+    Endpoints, InstanceKey, InstanceSpec, NamespaceName, OverrideSpec, OverrideTarget, Revision, SpecParts, Takeover,
+    Weight,
     keys::{KeyName, KeyPrefix, Transaction},
 };
 use quorate_state::{ConsulCommand, KeyWrite, Mutation, State, Verb, Verbs};
@@ -454,7 +455,17 @@ async fn late_voter_does_not_slow_a_light_command_that_takes_an_instance_out() {
         key: key(0),
         generation: None,
     });
+    let set_override = |target: OverrideTarget, weight| Command::SetOverride {
+        spec: OverrideSpec::new(target.into(), weight, "test".parse().unwrap()).unwrap(),
+        expires_after: None,
+        set_at_ms: 0,
+        force: false,
+    };
+    let disable = set_override(OverrideTarget::Disable { key: key(0) }, None);
+    let reweigh = set_override(OverrideTarget::Weight { key: key(0) }, Some(Weight::new(7)));
     for (command, micros, is_slowed) in [
+        (&disable, 500, false),
+        (&reweigh, 500, true),
         (&deregister, 500, false),
         (&deregister, 2_000, true),
         (&register(0), 500, true),

@@ -130,3 +130,78 @@ impl Deadlines {
         Some((Action::Expire(expired.check.clone()), *generation))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use quorate_consul_mapping::attributes::{self, CheckAttributes};
+    use quorate_model::{
+        Availability, Check, CheckOutput, CheckState, Endpoint, EndpointIndex, Instance, InstanceParts, InstanceSpec,
+        Metadata, Pace, Probe, Revision, SpecParts, Vantage,
+    };
+
+    use super::*;
+
+    /// A service whose check has `DeregisterCriticalServiceAfter`.
+    fn service(health: Health) -> ResolvedInstance {
+        let endpoint = Endpoint {
+            address: "10.0.0.1".parse().unwrap(),
+            port: "80".parse().unwrap(),
+            protocol: None,
+        };
+        let check = Check {
+            name: "up".parse().unwrap(),
+            endpoint: EndpointIndex::default(),
+            probe: Probe::Reported,
+            pace: Pace::default(),
+            vantage: Vantage::default(),
+        };
+        let removal = CheckAttributes {
+            deregister_after_ms: Some(60_000),
+            ..CheckAttributes::default()
+        };
+        let attributes = Attributes {
+            checks: [(check.name.to_string(), removal)].into(),
+            ..Attributes::default()
+        };
+        let mut spec = SpecParts::new(vec![endpoint].try_into().unwrap());
+        spec.metadata = Metadata::parse([(attributes::KEY, attributes.to_text())]).unwrap();
+        spec.checks = vec![check].try_into().unwrap();
+        ResolvedInstance::without_overrides(Instance::new(InstanceParts {
+            key: InstanceKey {
+                namespace: "default".parse().unwrap(),
+                service: "web".parse().unwrap(),
+                id: "a".parse().unwrap(),
+            },
+            spec: InstanceSpec::new(spec).unwrap(),
+            availability: Availability::Enabled,
+            create_revision: Revision::new(1),
+            modify_revision: Revision::new(1),
+            generation: Generation::new(1),
+            registered_at_ms: 0,
+            lease: None,
+            lapse: None,
+            drains_until: None,
+            checks: Box::new([CheckState {
+                health,
+                votes: Vec::new(),
+                output: CheckOutput::default(),
+            }]),
+        }))
+    }
+
+    #[test]
+    fn recovery_within_a_skipped_backlog_restarts_the_time_until_deregistration() {
+        let (critical, later) = (service(Health::Critical), Duration::from_secs(50));
+        for (between, since) in [
+            (Health::Passing, later),
+            (Health::Warning, later),
+            (Health::Critical, Duration::ZERO),
+        ] {
+            let mut deadlines = Deadlines::default();
+            deadlines.update(&critical, Duration::ZERO);
+            deadlines.note_recoveries(&service(between));
+            deadlines.update(&critical, later);
+            assert_eq!(deadlines.0[critical.key()].critical[0].since, since, "{between:?}");
+        }
+    }
+}
