@@ -2,7 +2,6 @@
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-mod backlog;
 mod blocking;
 mod checks;
 pub(crate) mod comparison;
