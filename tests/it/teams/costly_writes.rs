@@ -4,7 +4,11 @@
 
 use std::time::Duration;
 
-use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
+use futures::{
+    StreamExt as _,
+    future::{join_all, ready},
+    stream::{self, FuturesUnordered},
+};
 use quorate_client::model::{ServiceKey, VersionEffect, VersionOverrideSpec, VersionTarget, Weight};
 use quorate_tests::{ProcessEnvironment, service};
 use serde_json::{Value, json};
@@ -46,8 +50,11 @@ fn registration(id: usize) -> Value {
 
 /// Writes a value of this length for the neighbour, and returns the revision.
 async fn write(neighbour: &HttpApi, len: usize) -> u64 {
-    let written = call(neighbour, "PUT /v1/keys/b?raw", json!("x".repeat(len))).await;
-    let revision = written["header"]["revision"].to_string();
+    revision_of(&call(neighbour, "PUT /v1/keys/b?raw", json!("x".repeat(len))).await)
+}
+
+fn revision_of(response: &Value) -> u64 {
+    let revision = response["header"]["revision"].to_string();
     revision.trim_matches('"').parse().unwrap()
 }
 
@@ -59,11 +66,8 @@ async fn receive_first(mut flood: FuturesUnordered<Pending>, status: u16) -> Fut
     flood
 }
 
-/// Sends cheap writes, which enlarge the window of the team, and then a flood of requests that end with `status`.
-async fn assert_overtaken((site, neighbour): (Site, HttpApi), line: &str, body: impl Fn(u64) -> Value, status: u16) {
-    let api = site.native().await;
-    let (first, text) = api.send(line, body(FLOOD).to_string()).await;
-    assert_eq!(first, status, "{text}");
+/// Sends cheap writes, which enlarge the window of the team.
+async fn enlarge_window(api: &Connection) {
     for _ in 0..3 {
         let cheap = |id| {
             (
@@ -73,6 +77,14 @@ async fn assert_overtaken((site, neighbour): (Site, HttpApi), line: &str, body: 
         };
         join_all((0..FLOOD).map(|id| api.call(cheap(id)))).await;
     }
+}
+
+/// Sends a flood of requests that end with `status`, with a large window.
+async fn assert_overtaken((site, neighbour): (Site, HttpApi), line: &str, body: impl Fn(u64) -> Value, status: u16) {
+    let api = site.native().await;
+    let (first, text) = api.send(line, body(FLOOD).to_string()).await;
+    assert_eq!(first, status, "{text}");
+    enlarge_window(&api).await;
     let before = write(&neighbour, 1).await;
     let requests = (0..FLOOD).map(|number| api.begin(line, &[], complete(body(number).to_string())));
     let _rest = receive_first(requests.collect(), status).await;
@@ -106,16 +118,80 @@ async fn write_overtakes_the_first_failures_of_a_large_node() {
 #[ignore = "long: teams"]
 async fn write_overtakes_changes_of_the_scale_of_a_large_service() {
     // No instance gets traffic, so each result of a check changes the largest weight in effect.
-    let with_large_weight = |id| {
-        let mut item = registration(id);
-        item["register"]["weight"] = json!(65_535);
-        item["register"]["metadata"] = json!({"quorate.weights": "100000/100000"});
-        item["register"]["checks"] = json!([{"name": "up", "reported": {}}]);
-        item
-    };
+    let started = start_with(|id| with_check(with_large_weight(id))).await;
     let result = |number| json!({"health": if number % 2 == 1 { "passing" } else { "critical" }});
     let line = "PUT /v1/services/a-large/instances/0/checks/up";
-    assert_overtaken(start_with(with_large_weight).await, line, result, 200).await;
+    assert_overtaken(started, line, result, 200).await;
+}
+
+/// Sends `first` together with a flood of batches, each of which fails or restores `toggled` and names another instance.
+/// The member admits the flood by a view without the effect of `first`.
+async fn assert_toggles_are_overtaken((site, neighbour): (Site, HttpApi), first: Vec<Value>, toggled: Value) {
+    let api = site.native().await;
+    enlarge_window(&api).await;
+    let toggles = (0..FLOOD).map(|number| {
+        let mut report = toggled.clone();
+        report["check"] = json!("up");
+        report["health"] = json!(if number % 2 == 0 { "passing" } else { "critical" });
+        let other = json!({"service": "a-small", "id": number.to_string()});
+        vec![json!({"reportCheck": report}), json!({"deregister": other})]
+    });
+    let send = |items| api.call(("POST /v1/batch".to_owned(), json!({"items": items})));
+    let mut flood: FuturesUnordered<_> = toggles.map(send).collect();
+    let (began, first_responses) = tokio::join!(biased; send(first), flood.by_ref().take(8).collect::<Vec<_>>());
+    let written = write(&neighbour, 1).await;
+    // Counts responses, because the log also has the first entries of the batches that were admitted twice.
+    let ahead = stream::iter(first_responses)
+        .chain(flood)
+        .inspect(|response| assert!(!response.to_string().contains(r#""failed":{"#), "{response}"))
+        .take_while(|response| ready(revision_of(response) < written))
+        .filter(|response| ready(revision_of(response) > revision_of(&began)));
+    let ahead = ahead.count().await as u64;
+    assert!(ahead < FLOOD * 3 / 4, "{ahead} batches came first");
+}
+
+/// An instance on the node `127.7.7.7`, with the largest weight of its service.
+fn with_large_weight(id: usize) -> Value {
+    let mut item = registration(id);
+    item["register"]["endpoints"] = json!([{"address": "127.7.7.7", "port": 80}]);
+    item["register"]["weight"] = json!(65_535);
+    item["register"]["metadata"] = json!({"quorate.weights": "100000/100000"});
+    item
+}
+
+fn with_check(mut item: Value) -> Value {
+    item["register"]["checks"] = json!([{"name": "up", "reported": {}}]);
+    item
+}
+
+#[tokio::test]
+#[ignore = "long: teams"]
+async fn write_overtakes_changes_of_the_scale_that_begin_with_the_first_large_weight() {
+    let started = start_with(|id| with_check(registration(id))).await;
+    let first = vec![with_check(with_large_weight(0))];
+    assert_toggles_are_overtaken(started, first, json!({"service": "a-large", "id": "0"})).await;
+}
+
+#[tokio::test]
+#[ignore = "long: teams"]
+async fn write_overtakes_changes_of_the_scale_by_a_node_with_one_instance() {
+    let (site, neighbour) = start().await;
+    let node = json!({"namespace": "consul", "service": "nodes", "id": "127.7.7.7"});
+    let mut record = with_check(json!({"register": node}));
+    record["register"]["endpoints"] = endpoints();
+    batch(&site.native().await, json!([record, with_large_weight(0)])).await;
+    assert_toggles_are_overtaken((site, neighbour), vec![registration(1)], node).await;
+}
+
+#[tokio::test]
+async fn writes_in_flight_succeed_while_their_service_gets_its_first_large_weight() {
+    let (site, _) = start().await;
+    let api = site.native().await;
+    enlarge_window(&api).await;
+    let first = ("POST /v1/batch".to_owned(), json!({"items": [with_large_weight(0)]}));
+    let removals = (1..=32).map(|id| (format!("DELETE /v1/services/a-large/instances/{id}"), json!({})));
+    let responses = join_all(std::iter::once(first).chain(removals).map(|request| api.call(request))).await;
+    assert!(responses[1..].iter().all(|it| it["existed"] == true), "{responses:?}");
 }
 
 #[tokio::test]

@@ -8,15 +8,19 @@ mod window;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_model::{InstanceSpec, envelope::EncodeError, keys::limits::TRANSACTION_LEN_MAX};
-use quorate_state::{Authorization, Command, Rejection};
+use quorate_model::{FeatureLevel, InstanceSpec, envelope::EncodeError, keys::limits::TRANSACTION_LEN_MAX};
+use quorate_state::{Authorization, Command, FanOut, Rejection, State};
 use tokio::sync::watch;
 
-use crate::{Admission, Error, FairQueue, Limits, Trust, consensus_api::ConsensusApi, deadline::Deadline};
+use crate::{Admission, CallerKey, Error, FairQueue, Limits, Trust, consensus_api::ConsensusApi, deadline::Deadline};
 
 use budget::Budget;
 pub(crate) use budget::Reservation;
 pub(crate) use cost::Cost;
+
+/// The growth of its fan-out with which a command is still applied, beside a quarter of that fan-out. A full window of
+/// such commands takes about 100 ms longer, and few commands of a fleet that starts have to be admitted twice.
+const FAN_OUT_TOLERANCE: u32 = 512;
 
 /// Limits the number and the cost of the writes in flight.
 #[derive(Debug, Clone)]
@@ -100,8 +104,29 @@ impl Gate {
         self.limits.command_len_max
     }
 
+    /// Encodes the command of a caller, and estimates its cost in `view`. `fan_out_min` is what the state machine has
+    /// counted, if it has rejected the command for its fan-out: the view may not show the cause yet.
+    pub(crate) fn prepare(
+        &self,
+        (caller, access): (CallerKey, Authorization),
+        command: &Command,
+        view: &State,
+        fan_out_min: FanOut,
+    ) -> Result<(Bytes, Cost), Error> {
+        let fan_out = view.fan_out(command).map(|counted| counted.max(fan_out_min));
+        let fan_out_max = fan_out
+            .filter(|_| view.feature_level() >= FeatureLevel::TRAFFIC)
+            .map(|FanOut(it)| FanOut(it.saturating_add(it / 4 + FAN_OUT_TOLERANCE)));
+        let bytes = self.encode(command, Authorization { fan_out_max, ..access })?;
+        let cost = Cost {
+            possible: fan_out.unwrap_or_default().possible_time(),
+            ..Cost::of(caller, command, bytes.len(), view)
+        };
+        Ok((bytes, cost))
+    }
+
     /// Encodes `command`, with its authorization. Returns an error if it does not fit in a log entry.
-    pub(crate) fn encode(&self, command: &Command, access: Authorization) -> Result<Bytes, Error> {
+    fn encode(&self, command: &Command, access: Authorization) -> Result<Bytes, Error> {
         let refused = |error: EncodeError| Error::Internal {
             problem: format!("a command cannot be encoded: {error}"),
         };
@@ -112,7 +137,10 @@ impl Gate {
         } else {
             self.limits.command_len_max
         };
-        let len = bytes.len() - access.address_len();
+        if bytes.len() <= max {
+            return Ok(bytes);
+        }
+        let len = bytes.len() - access.uncounted_len();
         if len > max {
             return Err(Error::TooLarge { len, max });
         }

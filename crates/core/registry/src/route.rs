@@ -11,7 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_consensus::{Applied, ProposeError};
 use quorate_model::MemberId;
-use quorate_state::{Limit, Outcome, Rejection};
+use quorate_state::{Command, Limit, Outcome, Rejection};
 
 use crate::{
     Error, Tasks, admission::Reservation, backoff::LEADER_RETRY, consensus_api::ConsensusApi, deadline::Deadline,
@@ -96,7 +96,7 @@ impl<Q: ConsensusApi> Route<Q> {
     /// Proposes a command on the leader. Another member forwards it at most once.
     pub(crate) async fn propose(
         &self,
-        submission: Submission,
+        mut submission: Submission,
         retry: Retry,
         deadline: &Deadline,
     ) -> Result<Applied, Error> {
@@ -106,6 +106,14 @@ impl<Q: ConsensusApi> Route<Q> {
         let mut unknown_outcome = None;
         loop {
             let result = self.attempt(hint, submission.clone(), retry, deadline).await;
+            // The first attempt may have raised the fan-out itself, and only an applied retry can show its outcome.
+            if let (Ok(applied), Some(_)) = (&result, &unknown_outcome)
+                && matches!(applied.outcome, Outcome::Rejected(Rejection::FanOutExceeded { .. }))
+                && let Some(command) = without_fan_out_max(&submission.command)
+            {
+                submission.command = command;
+                continue;
+            }
             match result {
                 Ok(applied) => match unknown_outcome {
                     Some(problem) if !is_conclusive(&applied.outcome) => return Err(outcome_unknown(problem)),
@@ -167,6 +175,13 @@ impl<Q: ConsensusApi> Route<Q> {
     }
 }
 
+/// The same command with any fan-out. `None` if it has no limit.
+fn without_fan_out_max(bytes: &[u8]) -> Option<Bytes> {
+    let (command, mut access) = Command::decode_authorized(bytes).ok()?;
+    access.fan_out_max.take()?;
+    command.encode_authorized(access).ok()
+}
+
 /// Whether the outcome of a retry shows the outcome of the first attempt.
 fn is_conclusive(outcome: &Outcome) -> bool {
     match outcome {
@@ -203,10 +218,13 @@ fn is_conclusive(outcome: &Outcome) -> bool {
 }
 
 /// Whether the first attempt must have been rejected in the same way. This is not certain if its retained outcome may
-/// have been evicted, if the first attempt may have had capacity, or if permissions have changed since.
+/// have been evicted, if the first attempt may have had capacity, or if permissions or its fan-out have changed since.
 fn is_final_rejection(rejection: &Rejection) -> bool {
     match rejection {
-        Rejection::LeaseNotFound | Rejection::SequenceTooOld { .. } | Rejection::AccessNarrowed => false,
+        Rejection::LeaseNotFound
+        | Rejection::SequenceTooOld { .. }
+        | Rejection::AccessNarrowed
+        | Rejection::FanOutExceeded { .. } => false,
         Rejection::ShareExhausted { counted, .. } => *counted != quorate_state::Counted::Leases,
         Rejection::LimitExceeded { limit } => match limit {
             Limit::Leases | Limit::RetainedOutcomesPerLease | Limit::RetainedOutcomes | Limit::InstancesPerLease => {

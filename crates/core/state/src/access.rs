@@ -8,7 +8,7 @@ use quorate_model::{
     limits::{ROLES_MAX, TOKENS_MAX},
 };
 
-use crate::{Command, Limit, Rejection, Requirement, teams::Teams};
+use crate::{Command, FanOut, Limit, Rejection, Requirement, teams::Teams};
 
 /// The roles and tokens, and whether members enforce them.
 ///
@@ -45,7 +45,7 @@ pub struct Access {
     backup_tokens: OrdSet<TokenId>,
 }
 
-/// What a log entry contains about the permission for its command.
+/// What a log entry contains about the permission for its command, and about its admission.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Authorization {
     /// The revision of the access rules that allowed the command, see [`Access::authorization`].
@@ -54,6 +54,8 @@ pub struct Authorization {
     pub sender: Option<Sender>,
     /// The address of the caller, if the cluster uses [`FeatureLevel::TIMELINE`]. It affects no outcome.
     pub address: Option<IpAddr>,
+    /// The largest fan-out with which the command is applied, if the cluster uses [`FeatureLevel::TRAFFIC`].
+    pub fan_out_max: Option<FanOut>,
 }
 
 /// The caller that sent a command.
@@ -75,15 +77,17 @@ pub(crate) struct Enforcement {
 // === impl Authorization ===
 
 impl Authorization {
-    /// The bytes that the address adds to an encoded command. Limits do not count them, so that a command which fits at
-    /// one feature level fits at all levels, from any address.
-    pub fn address_len(self) -> usize {
-        let tags = 2 + usize::from(self.sender.is_none());
-        match self.address {
-            None => 0,
-            Some(IpAddr::V4(_)) => tags + 4,
-            Some(IpAddr::V6(_)) => tags + 16,
-        }
+    /// The bytes that the address and the fan-out add to an encoded command. Limits do not count them, so that a command
+    /// which fits at one feature level fits at all levels, from any address.
+    pub fn uncounted_len(self) -> usize {
+        let counted = Self {
+            address: None,
+            fan_out_max: None,
+            ..self
+        };
+        let [with, without] =
+            [self, counted].map(|it| Command::PassTime.encode_authorized(it).map_or(0, |it| it.len()));
+        with.saturating_sub(without)
     }
 }
 

@@ -13,9 +13,12 @@ use quorate_model::{
 };
 
 use crate::{
-    AtomicBatch, Authorization, ConsulCommand, CopyWrite, KeyWrite, LeaseGrant, Mutation, QuotaLimits, Verbs,
+    AtomicBatch, Authorization, ConsulCommand, CopyWrite, FanOut, KeyWrite, LeaseGrant, Mutation, QuotaLimits, Verbs,
     applied_entry::Author,
-    format::{AuthorV1, CommandV1, SCHEMA, SCHEMA_AUTHORIZED, SCHEMA_WITH_AUTHOR, SCHEMA_WITH_SENDER, SenderV1},
+    format::{
+        AuthorV1, CommandV1, SCHEMA, SCHEMA_AUTHORIZED, SCHEMA_WITH_AUTHOR, SCHEMA_WITH_FAN_OUT, SCHEMA_WITH_SENDER,
+        SenderV1,
+    },
 };
 
 pub use properties::{CommandProperties, Requirement};
@@ -279,15 +282,23 @@ impl Command {
     /// Encodes the command of a caller, in the oldest schema that can contain its authorization.
     pub fn encode_authorized(&self, authorization: Authorization) -> Result<Bytes, EncodeError> {
         let command = CommandV1::from(self);
-        let Authorization { rules, sender, address } = authorization;
-        let sealed = match (rules.map(Revision::get), sender) {
-            (rules, _) if address.is_some() => {
-                let author = AuthorV1::from(Author { sender, address });
+        let Authorization {
+            rules,
+            sender,
+            address,
+            fan_out_max,
+        } = authorization;
+        let author = AuthorV1::from(Author { sender, address });
+        let sealed = match (rules.map(Revision::get), sender, fan_out_max) {
+            (rules, _, Some(FanOut(max))) => {
+                envelope::seal(Kind::Command, SCHEMA_WITH_FAN_OUT, &(rules, author, max, command))
+            }
+            (rules, _, None) if address.is_some() => {
                 envelope::seal(Kind::Command, SCHEMA_WITH_AUTHOR, &(rules, author, command))
             }
-            (None, None) => envelope::seal(Kind::Command, SCHEMA, &command),
-            (Some(rules), None) => envelope::seal(Kind::Command, SCHEMA_AUTHORIZED, &(rules, command)),
-            (rules, Some(sender)) => envelope::seal(
+            (None, None, None) => envelope::seal(Kind::Command, SCHEMA, &command),
+            (Some(rules), None, None) => envelope::seal(Kind::Command, SCHEMA_AUTHORIZED, &(rules, command)),
+            (rules, Some(sender), None) => envelope::seal(
                 Kind::Command,
                 SCHEMA_WITH_SENDER,
                 &(rules, SenderV1::from(sender), command),
@@ -321,6 +332,7 @@ impl Command {
 
     fn decode_stored(bytes: &[u8]) -> Result<(CommandV1, Authorization), CommandError> {
         let envelope = envelope::open(Kind::Command, bytes)?;
+        let mut fan_out_max = None;
         let (rules, sender, address, command) = match envelope.schema() {
             SCHEMA => (None, None, None, envelope.decode::<CommandV1>()?),
             SCHEMA_AUTHORIZED => {
@@ -336,10 +348,24 @@ impl Command {
                 let Author { sender, address } = Author::try_from(author)?;
                 (rules, sender, address, command)
             }
+            SCHEMA_WITH_FAN_OUT => {
+                let (rules, author, max, command) = envelope.decode::<(Option<u64>, AuthorV1, u32, CommandV1)>()?;
+                let Author { sender, address } = Author::try_from(author)?;
+                fan_out_max = Some(FanOut(max));
+                (rules, sender, address, command)
+            }
             _ => return Err(envelope.unknown_schema().into()),
         };
         let rules = rules.map(Revision::new);
-        Ok((command, Authorization { rules, sender, address }))
+        Ok((
+            command,
+            Authorization {
+                rules,
+                sender,
+                address,
+                fan_out_max,
+            },
+        ))
     }
 
     /// Rejects a command that sets a feature level which this version does not support. Applying it would make this

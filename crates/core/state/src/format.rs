@@ -51,3 +51,6 @@ pub(crate) const SCHEMA_WITH_SENDER: u8 = 3;
 
 /// Schema number of a command that follows this revision, if there is one, and an author with an address.
 pub(crate) const SCHEMA_WITH_AUTHOR: u8 = 4;
+
+/// Schema number of a command that follows this revision, if there is one, its author, and its largest fan-out.
+pub(crate) const SCHEMA_WITH_FAN_OUT: u8 = 5;

@@ -91,5 +91,5 @@ pub use quotas::{
 };
 pub use rejection::{Limit, Rejection};
 pub use service_changes::ServiceChange;
-pub use state::{ApplyTime, Cluster, NamedUsage, Queries, QueryWrite, State};
+pub use state::{Cluster, FanOut, NamedUsage, Queries, QueryWrite, State};
 pub use token_shares::{Counted, TokenUsage};

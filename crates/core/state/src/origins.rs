@@ -2,7 +2,7 @@
 
 use imbl::OrdMap;
 use quorate_model::{
-    CopyChange, Instance, LeaseId, LogTime, NamespaceName, Origin, OriginName, ServiceKey, ServiceName,
+    CopyChange, Instance, InstanceKey, LeaseId, LogTime, NamespaceName, Origin, OriginName, ServiceKey, ServiceName,
     claim::{ClaimRequest, SourceId},
 };
 
@@ -89,6 +89,19 @@ pub(crate) struct Origins {
     copies: OrdMap<(NamespaceName, OriginName), OriginCopies>,
     /// The standby and the demoted copies.
     fallbacks: usize,
+}
+
+// === impl CopyWrite ===
+
+impl CopyWrite {
+    /// The copy that one of its changes names.
+    pub(crate) fn key_of(&self, change: &CopyChange) -> InstanceKey {
+        InstanceKey {
+            namespace: self.namespace.clone(),
+            service: change.service.clone(),
+            id: change.id.clone(),
+        }
+    }
 }
 
 // === impl CopyWrite ===

@@ -2,7 +2,7 @@
 
 use quorate_model::{ClusterId, Generation, InvalidValue, LeaseId, Owner, RoleName, Sequence, keys, limits};
 
-use crate::{Counted, KeyRejection, QuotaRejection, Shortfall, apply::EXAMINED_KEYS_MAX, consul};
+use crate::{Counted, FanOut, KeyRejection, QuotaRejection, Shortfall, apply::EXAMINED_KEYS_MAX, consul};
 
 /// Why a command has no effect.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -146,6 +146,12 @@ pub enum Rejection {
     /// Another prepared query has the name.
     #[error("another prepared query has this name: update that one, or choose another name")]
     QueryNameTaken,
+    /// Earlier entries have made the command costlier than its member has allowed for. Its member admits it again.
+    #[error("the request affects more instances than when it was admitted, nothing was done: retry")]
+    FanOutExceeded {
+        /// The fan-out that the command would have had.
+        actual: FanOut,
+    },
     /// A quota does not allow the command.
     #[error(transparent)]
     Quota(Box<QuotaRejection>),

@@ -4,6 +4,7 @@ mod apply_time;
 mod claims;
 mod creators;
 mod failed_probes;
+mod fan_out;
 mod governance;
 mod keys;
 mod objects;
@@ -43,7 +44,7 @@ use crate::{
     traffic::TrafficIndex,
 };
 
-pub use apply_time::ApplyTime;
+pub use fan_out::FanOut;
 pub use queries::{Queries, QueryWrite};
 pub use quotas::NamedUsage;
 
@@ -209,13 +210,14 @@ impl State {
     }
 
     /// Decodes a command for its application to this state. Rejects it if a value is not allowed, or if it must be
-    /// authorized again, see [`Access`]. Every member returns the same rejection.
-    pub(crate) fn decode(&self, bytes: &[u8]) -> Result<Decoded, DecodeError> {
+    /// authorized or admitted again, see [`Access`] and [`FanOut`]. Every member returns the same rejection.
+    pub(crate) fn decode(&mut self, bytes: &[u8]) -> Result<Decoded, DecodeError> {
         match Command::decode_authorized(bytes) {
             Ok((command, authorization)) => {
                 let checked = self
                     .access
-                    .check_authorization(&command, authorization, self.feature_level);
+                    .check_authorization(&command, authorization, self.feature_level)
+                    .and_then(|()| (authorization.fan_out_max).map_or(Ok(()), |max| self.check_fan_out(&command, max)));
                 let (sender, address) = (authorization.sender, authorization.address);
                 Ok(checked.map(|()| (command, Author { sender, address })))
             }

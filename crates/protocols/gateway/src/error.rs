@@ -203,7 +203,7 @@ fn reason_of_rejection(rejection: &Rejection) -> Reason {
         | Rejection::BuiltInRole
         | Rejection::TokenExists => Reason::AccessChangeRefused,
         // The registry authorizes a request again if permissions were taken away.
-        Rejection::NotBootstrapped | Rejection::AccessNarrowed => Reason::NotReady,
+        Rejection::NotBootstrapped | Rejection::AccessNarrowed | Rejection::FanOutExceeded { .. } => Reason::NotReady,
         // Only bootstrapping and joining have these results, and clients cannot request them.
         Rejection::AlreadyBootstrapped { .. } | Rejection::NotReserved => Reason::Internal,
     }

@@ -171,8 +171,8 @@ impl Consensus {
             return Ok(());
         }
         let decoded = Command::decode_authorized(command);
-        let address_len = decoded.as_ref().map_or(0, |(_, access)| access.address_len());
-        let (len, decoded) = (command.len() - address_len, decoded.map(|(command, _)| command));
+        let uncounted_len = decoded.as_ref().map_or(0, |(_, access)| access.uncounted_len());
+        let (len, decoded) = (command.len() - uncounted_len, decoded.map(|(command, _)| command));
         let len_max = if decoded.as_ref().is_ok_and(Command::is_transaction) {
             TRANSACTION_LEN_MAX
         } else {

@@ -193,6 +193,7 @@ impl CallerRegistry {
             rules: state.access().authorization(),
             sender: sender.filter(|_| state.feature_level() >= FeatureLevel::SENDERS),
             address: address.filter(|_| state.feature_level() >= FeatureLevel::TIMELINE),
+            fan_out_max: None,
         };
         Ok((verdicts.collect(), authorization))
     }

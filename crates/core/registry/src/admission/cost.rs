@@ -25,7 +25,7 @@ pub(crate) struct Cost {
     pub(super) team: CallerKey,
     /// In the state machine. Never zero.
     pub(super) apply: Duration,
-    /// In the state machine, if other commands in flight have brought a service close to a failover or to another scale.
+    /// In the state machine, if the command causes its whole fan-out.
     pub(super) possible: Duration,
     /// The same key for all commands of the team that change only the same instance.
     pub(super) instance: Option<CallerKey>,
@@ -38,19 +38,16 @@ pub(crate) struct Cost {
 }
 
 impl Cost {
+    /// The cost without a fan-out.
     pub(crate) fn of(caller: CallerKey, command: &Command, encoded_len: usize, state: &State) -> Self {
         let returns_values = command.verbs().is_some_and(Verbs::returns_values);
         let len = encoded_len + usize::from(returns_values) * VALUES_LEN;
-        let (team, time) = (
-            team_of(caller, state).unwrap_or(caller),
-            state.estimate_apply_time(command),
-        );
-        let instance = only_instance(command);
+        let (team, instance) = (team_of(caller, state).unwrap_or(caller), only_instance(command));
         Self {
             caller,
             team,
-            apply: time.expected.min(HEAVY_SHARE),
-            possible: time.possible,
+            apply: state.estimate_apply_time(command).min(HEAVY_SHARE),
+            possible: Duration::ZERO,
             instance: instance.map(|key| queue_key((team, key))),
             takes_out: instance.is_some() && (disables(command) || mutations(command).any(takes_out)),
             transfer: HEAVY_SHARE * u32::try_from(len).unwrap_or(u32::MAX) / HEAVY_SHARE_LEN,

@@ -45,7 +45,7 @@ impl Packer {
         let longest = Authorization {
             rules: Some(Revision::new(u64::MAX)),
             sender: Some(Sender::Token(TokenId::from_random(u64::MAX))),
-            address: None,
+            ..Authorization::default()
         };
         let empty = Command::Batch { key, items: Vec::new() };
         let frame_len = empty.encode_authorized(longest)?.len() + 2;

@@ -3,13 +3,15 @@
 use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
+use bytes::Bytes;
 use quorate_consensus::Applied;
 use quorate_model::{
     CheckName, CheckOutput, Consistency, FeatureLevel, Generation, InstanceKey, InstancePatch, InstanceSpec, Lifetime,
     Permission, Renewal, RequestKey, Revision, ServiceAction, Takeover, Verdict,
 };
 use quorate_state::{
-    Command, CommandProperties, Effect, Mutation, MutationOutcome, Outcome, RegistrationChange, Rejection, VerbOutcome,
+    Authorization, Command, CommandProperties, Effect, FanOut, Mutation, MutationOutcome, Outcome, RegistrationChange,
+    Rejection, VerbOutcome,
 };
 
 use crate::{
@@ -243,8 +245,7 @@ impl CallerRegistry {
         if let Command::Mutate(Mutation::Register { key, .. }) = command {
             self.check_capacity(key, deadline).await?;
         }
-        let encoded = gate.encode(command, access)?;
-        let cost = Cost::of(self.caller_key(), command, encoded.len(), &self.shared.consensus.view());
+        let (encoded, cost) = self.prepare(command, access, FanOut::default())?;
         let (_permit, reservation) = gate.admit(&cost, deadline).await?;
         let submission = Submission::reserved(encoded, reservation);
         let target = || vec![target_of(command)];
@@ -260,7 +261,19 @@ impl CallerRegistry {
         applied
     }
 
-    /// Proposes an authorized command. If a caller has lost permissions since, authorizes it again.
+    /// Encodes a command of this caller, and estimates its cost. See [`Gate::prepare`](crate::admission::Gate::prepare).
+    pub(crate) fn prepare(
+        &self,
+        command: &Command,
+        access: Authorization,
+        fan_out_min: FanOut,
+    ) -> Result<(Bytes, Cost), Error> {
+        let Shared { gate, consensus, .. } = &*self.shared;
+        gate.prepare((self.caller_key(), access), command, &consensus.view(), fan_out_min)
+    }
+
+    /// Proposes an admitted command. Authorizes and admits the command again if a caller has lost permissions since, or
+    /// if its fan-out has grown.
     async fn propose(
         &self,
         command: &Command,
@@ -272,15 +285,20 @@ impl CallerRegistry {
         let Shared {
             gate, route, reader, ..
         } = &*self.shared;
+        let mut fan_out = FanOut::default();
         loop {
-            let applied = route.propose(submission.clone(), retry, deadline).await;
+            let applied = route.propose(submission, retry, deadline).await;
             let applied = applied.map_err(|error| self.shared.with_silent_members(error))?;
-            if applied.outcome != Outcome::Rejected(Rejection::AccessNarrowed) {
+            if let Outcome::Rejected(Rejection::FanOutExceeded { actual }) = applied.outcome {
+                fan_out = actual;
+            } else if applied.outcome == Outcome::Rejected(Rejection::AccessNarrowed) {
+                // This member may not have applied the change yet.
+                reader.barrier(deadline).await?;
+            } else {
                 return Ok(applied);
             }
-            // This member may not have applied the change yet.
-            reader.barrier(deadline).await?;
-            submission.command = gate.encode(command, self.authorize_write(needs, deadline).await?)?;
+            let (encoded, cost) = self.prepare(command, self.authorize_write(needs, deadline).await?, fan_out)?;
+            submission = Submission::reserved(encoded, gate.reserve(&cost, deadline).await?);
         }
     }
 

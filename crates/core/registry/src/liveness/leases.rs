@@ -6,13 +6,14 @@ use quorate_model::{
     ClusterAction, Consistency, FeatureLevel, Incarnation, LeaseId, LeaseTtl, Load, Owner, PageRequest, Permission,
     RemoveAfter, Renewal, TokenId,
 };
-use quorate_state::{Command, Effect, LeaseGrant, LeaseRecord, Outcome, Rejection, State, is_timer};
+use quorate_state::{
+    Authorization, Command, Effect, FanOut, LeaseGrant, LeaseRecord, Outcome, Rejection, State, is_timer,
+};
 use tokio::{sync::watch, task::yield_now};
 
 use crate::{
     CallerRegistry, Error, Granted, LeasePage, LeaseView, Renewed, Share, WithHeader,
     access::{Grants, Needs, Refusal},
-    admission::Cost,
     ascending::AscendingLookup,
     deadline::Deadline,
     read::ReadView,
@@ -359,28 +360,32 @@ impl CallerRegistry {
                 return Err(Error::UpgradePending { required, level });
             }
             value = true;
-            let encoded = command.encode().map_err(|it| Error::Internal {
-                problem: it.to_string(),
-            })?;
-            let cost = Cost::of(
-                self.caller_key(),
-                &command,
-                encoded.len(),
-                &self.shared.consensus.view(),
-            );
-            let (_permit, reservation) = self.shared.gate.admit(&cost, &deadline).await?;
+            self.commit_without_permission(&command, &deadline).await?;
+        }
+        let header = self.header(&self.shared.reader.current_view());
+        Ok(WithHeader { header, value })
+    }
+
+    /// Commits an idempotent command for which the caller has given another proof than a permission.
+    async fn commit_without_permission(&self, command: &Command, deadline: &Deadline) -> Result<(), Error> {
+        let mut fan_out = FanOut::default();
+        loop {
+            let (encoded, cost) = self.prepare(command, Authorization::default(), fan_out)?;
+            let (_permit, reservation) = self.shared.gate.admit(&cost, deadline).await?;
             let submission = Submission::reserved(encoded, reservation);
             let applied = self
                 .shared
                 .route
-                .propose(submission, Retry::Idempotent, &deadline)
+                .propose(submission, Retry::Idempotent, deadline)
                 .await?;
-            if let Outcome::Rejected(rejection) = applied.outcome {
+            let Outcome::Rejected(rejection) = applied.outcome else {
+                return Ok(());
+            };
+            let Rejection::FanOutExceeded { actual } = rejection else {
                 return Err(rejection.into());
-            }
+            };
+            fan_out = actual;
         }
-        let header = self.header(&self.shared.reader.current_view());
-        Ok(WithHeader { header, value })
     }
 
     /// Returns one lease. Requires the permission to read the cluster, or all instances of the lease. A lease without

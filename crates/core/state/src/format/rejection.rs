@@ -10,7 +10,7 @@ use super::{
     quota::QuotaRejectionV1,
     value::{Text, optional_text, parse_optional},
 };
-use crate::{Counted, Limit, Rejection};
+use crate::{Counted, FanOut, Limit, Rejection};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum RejectionV1 {
@@ -41,6 +41,7 @@ pub(crate) enum RejectionV1 {
     BeyondGrantor(u64),
     Quota(QuotaRejectionV1),
     QueryNameTaken,
+    FanOutExceeded { actual: u32 },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -139,6 +140,7 @@ impl From<&Rejection> for RejectionV1 {
             Rejection::BeyondGrantor { lease } => Self::BeyondGrantor(lease.get()),
             Rejection::Quota(rejection) => Self::Quota(QuotaRejectionV1::new(rejection)),
             Rejection::QueryNameTaken => Self::QueryNameTaken,
+            Rejection::FanOutExceeded { actual } => Self::FanOutExceeded { actual: actual.0 },
             Rejection::Aborted => Self::Aborted,
             Rejection::Keys(rejection) => Self::Keys(rejection.into()),
         }
@@ -198,6 +200,7 @@ impl TryFrom<RejectionV1> for Rejection {
             },
             RejectionV1::Quota(rejection) => rejection.parse()?,
             RejectionV1::QueryNameTaken => Self::QueryNameTaken,
+            RejectionV1::FanOutExceeded { actual } => Self::FanOutExceeded { actual: FanOut(actual) },
             RejectionV1::Aborted => Self::Aborted,
             RejectionV1::Keys(rejection) => Self::Keys(rejection.into()),
         })

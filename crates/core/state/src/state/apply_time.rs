@@ -17,7 +17,7 @@ use quorate_model::{
 
 use super::State;
 use crate::{
-    Command, ConsulCommand, CopyWrite, LeaseRecord, Mutation, Operation, Service, Verb, Verbs,
+    Command, ConsulCommand, CopyWrite, FanOut, LeaseRecord, Mutation, Operation, Service, Verb, Verbs,
     traffic::{NODES, host_of, stated_weights, states_maintenance},
 };
 
@@ -58,24 +58,12 @@ const LARGE_SERVICE_MIN: usize = 32;
 /// The serving instances above the minimum with which no failover is expected before a command is applied.
 const FAILOVER_MARGIN: usize = 256;
 
-/// The time that an optimized build needs to apply a command.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ApplyTime {
-    /// In a state like the current state. Never zero.
-    pub expected: Duration,
-    /// If earlier commands take so many instances out of traffic that this command causes a failover, or changes the
-    /// scale of weights. Zero for services without standby copies and large weights.
-    pub possible: Duration,
-}
-
 /// The sum of the parts of a command.
 struct Estimate<'a> {
     state: &'a State,
     time: Duration,
     /// The time for each instance of these services. An entry visits a service once, however many items it has.
     services: BTreeMap<ServiceKey, Duration>,
-    /// The possible time for each service.
-    possible: BTreeMap<ServiceKey, Duration>,
     /// Whether the command states that a node warns or fails.
     impairs_node: bool,
     /// The registered checks of nodes without a result. Such a check fails its node, unless the same batch reports a
@@ -86,13 +74,12 @@ struct Estimate<'a> {
 // === impl State ===
 
 impl State {
-    /// Estimates the time to apply `command`.
-    pub fn estimate_apply_time(&self, command: &Command) -> ApplyTime {
+    /// Estimates the time that an optimized build needs to apply `command` to a state like this state. Never zero.
+    pub fn estimate_apply_time(&self, command: &Command) -> Duration {
         let mut estimate = Estimate {
             state: self,
             time: Duration::ZERO,
             services: BTreeMap::new(),
-            possible: BTreeMap::new(),
             impairs_node: false,
             unknown_checks: BTreeSet::new(),
         };
@@ -103,10 +90,7 @@ impl State {
         for (key, each) in std::mem::take(&mut estimate.services) {
             estimate.add(self.catalog.service(&key).map_or(0, |it| it.len()), each);
         }
-        ApplyTime {
-            expected: estimate.time.max(WRITE),
-            possible: estimate.possible.values().sum(),
-        }
+        estimate.time.max(WRITE)
     }
 
     /// The instances that may be on any node, until the first record of a node builds their index.
@@ -116,17 +100,20 @@ impl State {
     }
 }
 
+// === impl FanOut ===
+
+impl FanOut {
+    /// The time that a command takes if it causes its whole fan-out, which earlier commands in flight can bring about.
+    pub fn possible_time(self) -> Duration {
+        EXAMINED.saturating_mul(self.0)
+    }
+}
+
 // === impl Estimate ===
 
 impl Estimate<'_> {
     fn add(&mut self, count: usize, each: Duration) {
         self.time = self.time.saturating_add(times(count, each));
-    }
-
-    /// Notes that the command may examine the whole service, and change this many instances.
-    fn add_possible(&mut self, service: &Service, changed: usize) {
-        let time = self.possible.entry(service.key().clone()).or_default();
-        *time = (times(service.len(), EXAMINED) + times(changed, AFFECTED)).max(*time);
     }
 
     fn add_each<T>(&mut self, objects: impl Iterator<Item = T>, each: Duration) {
@@ -220,11 +207,10 @@ impl Estimate<'_> {
             self.add_failover(service);
         }
         // The search for the scale ends at the first available instance that needs the scale.
-        if let Some((_, count)) = state.traffic.coarsest(&service_key) {
-            self.add_possible(service, 0);
-            if 2 * serving_among(service, count) < service.len() {
-                self.add_service(service_key, EXAMINED);
-            }
+        if let Some((_, count)) = state.traffic.coarsest(&service_key)
+            && 2 * serving_among(service, count) < service.len()
+        {
+            self.add_service(service_key, EXAMINED);
         }
         if let Some(stored) = service.get(&key.id) {
             self.add_spec(stored.spec());
@@ -258,7 +244,6 @@ impl Estimate<'_> {
         if needed == Scale::Fine || self.state.feature_level < FeatureLevel::TRAFFIC {
             return;
         }
-        self.add_possible(service, service.len());
         if needed > coarsest || needed == coarsest && serving_among(service, count) <= 1 {
             self.add_service(service.key().clone(), AFFECTED);
         }
@@ -266,7 +251,6 @@ impl Estimate<'_> {
 
     fn add_failover(&mut self, service: &Service) {
         let (state, key) = (self.state, service.key());
-        self.add_possible(service, service.reserves());
         let is_near = service.serving() <= usize::from(state.min_available(key).get()) + FAILOVER_MARGIN;
         if is_near || !state.overrides.of_service(key).is_empty() {
             self.add_service(key.clone(), EXAMINED);
@@ -324,11 +308,7 @@ impl Estimate<'_> {
 
     fn add_copies(&mut self, write: &CopyWrite) {
         for change in &write.changes {
-            let key = InstanceKey {
-                namespace: write.namespace.clone(),
-                service: change.service.clone(),
-                id: change.id.clone(),
-            };
+            let key = write.key_of(change);
             self.add_instance(&key);
             change.spec.iter().for_each(|spec| self.add_new_spec(&key, spec));
             if write.origin.standby

@@ -2,7 +2,7 @@
 
 use quorate_model::{ClusterId, Epoch, FeatureLevel, LeaseId, Revision, envelope::HEADER_LEN};
 use quorate_state::{
-    Authorization, Command, Sender, State,
+    Authorization, Command, FanOut, Sender, State,
     applied_entry::{AppliedEntry, KeyChangeKind},
 };
 
@@ -25,24 +25,25 @@ fn observe(state: &mut State, sender: Option<Sender>, command: &Command) -> Appl
 }
 
 #[test]
-fn address_has_fixed_bytes_that_limits_do_not_count() {
+fn address_and_fan_out_have_fixed_bytes_that_limits_do_not_count() {
     let encode = |access| Command::PassTime.encode_authorized(access).expect("short");
+    let access = |(rules, sender), (address, fan_out_max)| Authorization {
+        rules,
+        sender,
+        address,
+        fan_out_max,
+    };
     let (rules, sender) = (Some(Revision::new(9)), Some(bearer(7)));
-    let address = "10.0.0.3".parse().ok();
-    let bytes = encode(Authorization { rules, sender, address });
+    let (v4, v6, max) = ("10.0.0.3".parse().ok(), "2001:db8::1".parse().ok(), Some(FanOut(77)));
+    let bytes = encode(access((rules, sender), (v4, None)));
     assert_eq!(bytes[HEADER_LEN..][..10], [1, 9, 1, 0, 7, 1, 10, 0, 0, 3]);
-    for (rules, sender) in [(None, None), (rules, None), (None, sender), (rules, sender)] {
-        for address in [address, "2001:db8::1".parse().ok()] {
-            let access = Authorization { rules, sender, address };
-            let (with, without) = (
-                encode(access),
-                encode(Authorization {
-                    address: None,
-                    ..access
-                }),
-            );
-            assert_eq!(with.len() - access.address_len(), without.len());
-            assert_eq!(Command::decode_authorized(&with), Ok((Command::PassTime, access)));
+    let bytes = encode(access((rules, sender), (v4, max)));
+    assert_eq!(bytes[HEADER_LEN..][..11], [1, 9, 1, 0, 7, 1, 10, 0, 0, 3, 77]);
+    for counted in [(None, None), (rules, None), (None, sender), (rules, sender)] {
+        for uncounted in [(v4, None), (v6, None), (None, max), (v6, max)] {
+            let (with, without) = (access(counted, uncounted), access(counted, (None, None)));
+            assert_eq!(encode(with).len() - with.uncounted_len(), encode(without).len());
+            assert_eq!(Command::decode_authorized(&encode(with)), Ok((Command::PassTime, with)));
         }
     }
 }

@@ -16,14 +16,8 @@ use crate::{
 
 /// The estimate as a multiple of that of the cheapest write.
 fn writes(node: &Node, command: &Command) -> f64 {
-    let [cheapest, time] = [&grant("any", 1), command].map(|it| node.state.estimate_apply_time(it).expected);
-    time.div_duration_f64(cheapest)
-}
-
-/// The same for the time that other commands in flight can cause.
-fn possible_writes(node: &Node, command: &Command) -> f64 {
     let [cheapest, time] = [&grant("any", 1), command].map(|it| node.state.estimate_apply_time(it));
-    time.possible.div_duration_f64(cheapest.expected)
+    time.div_duration_f64(cheapest)
 }
 
 #[test]
@@ -40,7 +34,6 @@ fn size_of_a_service_counts_only_for_commands_that_examine_the_service() {
         drain("0", 500),
     ] {
         assert!(writes(&large, &command) < 2.0, "{command:?}");
-        assert!(large.state.estimate_apply_time(&command).possible.is_zero());
     }
     for (setup, command) in [
         (plain(), set_version("1", VersionEffect::Disable, 0, true)),
@@ -112,7 +105,6 @@ fn large_weights_count_with_their_service_even_if_all_instances_have_them() {
         node.apply(&register_in_consul(&format!("a:{id}"), 10_000));
     }
     assert!(writes(&node, &drain("a:0", 500)) < 2.0);
-    assert!(possible_writes(&node, &drain("a:0", 500)) > 150.0);
     for id in 1..1_000 {
         node.apply(&drain(&format!("a:{id}"), 500));
     }
@@ -152,7 +144,6 @@ fn standby_copies_count_only_near_a_failover() {
             node.apply(&register(&id.to_string(), spec(parts(80))));
         }
         assert_eq!(writes(&node, &deregister("0", None)) > 2.0, is_near);
-        assert!(possible_writes(&node, &deregister("0", None)) > 2.0);
     }
 }
 

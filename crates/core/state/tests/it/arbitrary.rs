@@ -156,7 +156,15 @@ pub(crate) fn sender() -> impl Strategy<Value = Sender> {
 pub(crate) fn authorization() -> impl Strategy<Value = Authorization> {
     let rules = option::of(prop_oneof![0_u64..20, any::<u64>()].prop_map(Revision::new));
     let address = option::of(any::<std::net::IpAddr>());
-    (rules, option::of(sender()), address).prop_map(|(rules, sender, address)| Authorization { rules, sender, address })
+    let fan_out_max = option::of(prop_oneof![0_u32..20, any::<u32>()].prop_map(quorate_state::FanOut));
+    (rules, option::of(sender()), address, fan_out_max).prop_map(|(rules, sender, address, fan_out_max)| {
+        Authorization {
+            rules,
+            sender,
+            address,
+            fan_out_max,
+        }
+    })
 }
 
 /// Sequences in which callers with different roles use the same leases. Most reach the newest level and enforce access.

@@ -613,6 +613,7 @@ impl Canonical {
             | Rejection::Aborted
             | Rejection::BelowMinimum { .. }
             | Rejection::QueryNameTaken
+            | Rejection::FanOutExceeded { .. }
             | Rejection::Quota(_)
             | Rejection::Keys(_)
             | Rejection::TokenExists => panic!("an unexpected rejection: {rejection}"),

@@ -522,7 +522,7 @@ fn authorized_commands_match_the_golden_file() {
             .encode_authorized(Authorization {
                 rules,
                 sender,
-                address: None,
+                ..Authorization::default()
             })
             .unwrap()
     });
@@ -544,7 +544,7 @@ fn commands_with_a_sender_match_the_golden_file() {
             .encode_authorized(Authorization {
                 rules,
                 sender,
-                address: None,
+                ..Authorization::default()
             })
             .unwrap()
     });

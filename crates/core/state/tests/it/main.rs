@@ -10,6 +10,7 @@ mod canonical;
 mod changes;
 mod checks;
 mod copies;
+mod fan_out;
 mod feature_level;
 mod formats;
 mod full_cluster;

@@ -383,7 +383,7 @@ pub(crate) fn authorize_from(view: &State, command: &Command, sender: Option<Sen
     let encoded = command.encode_authorized(Authorization {
         rules,
         sender,
-        address: None,
+        ..Authorization::default()
     });
     encoded.expect("short").to_vec()
 }
