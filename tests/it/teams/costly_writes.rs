@@ -119,18 +119,17 @@ async fn write_overtakes_the_first_failures_of_a_large_node() {
 async fn write_overtakes_changes_of_the_scale_of_a_large_service() {
     // No instance gets traffic, so each result of a check changes the largest weight in effect.
     let started = start_with(|id| with_check(with_large_weight(id))).await;
-    let result = |number| json!({"health": if number % 2 == 1 { "passing" } else { "critical" }});
-    let line = "PUT /v1/services/a-large/instances/0/checks/up";
-    assert_overtaken(started, line, result, 200).await;
+    let instance = json!({"service": "a-large", "id": "0"});
+    assert_toggles_are_overtaken(started, vec![registration(1)], instance).await;
 }
 
-/// Sends `first` together with a flood of batches, each of which fails or restores `toggled` and names another instance.
+/// Sends `first` together with a flood of batches, each of which fails or restores `instance` and names a second instance.
 /// The member admits the flood by a view without the effect of `first`.
-async fn assert_toggles_are_overtaken((site, neighbour): (Site, HttpApi), first: Vec<Value>, toggled: Value) {
+async fn assert_toggles_are_overtaken((site, neighbour): (Site, HttpApi), first: Vec<Value>, instance: Value) {
     let api = site.native().await;
     enlarge_window(&api).await;
     let toggles = (0..FLOOD).map(|number| {
-        let mut report = toggled.clone();
+        let mut report = instance.clone();
         report["check"] = json!("up");
         report["health"] = json!(if number % 2 == 0 { "passing" } else { "critical" });
         let other = json!({"service": "a-small", "id": number.to_string()});
@@ -147,7 +146,7 @@ async fn assert_toggles_are_overtaken((site, neighbour): (Site, HttpApi), first:
         .take_while(|response| ready(revision_of(response) < written))
         .filter(|response| ready(revision_of(response) > revision_of(&began)));
     let ahead = ahead.count().await as u64;
-    assert!(ahead < FLOOD * 3 / 4, "{ahead} batches came first");
+    assert!(ahead < FLOOD / 2, "{ahead} batches came first");
 }
 
 /// An instance on the node `127.7.7.7`, with the largest weight of its service.

@@ -5,12 +5,15 @@ mod corrections;
 mod cost;
 mod window;
 
-use std::sync::Arc;
+use std::{fmt::Display, sync::Arc};
 
 use bytes::Bytes;
-use quorate_model::{FeatureLevel, InstanceSpec, envelope::EncodeError, keys::limits::TRANSACTION_LEN_MAX};
+use quorate_model::{FeatureLevel, InstanceSpec, keys::limits::TRANSACTION_LEN_MAX};
 use quorate_state::{Authorization, Command, FanOut, Rejection, State};
-use tokio::sync::watch;
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout_at},
+};
 
 use crate::{Admission, CallerKey, Error, FairQueue, Limits, Trust, consensus_api::ConsensusApi, deadline::Deadline};
 
@@ -19,8 +22,8 @@ pub(crate) use budget::Reservation;
 pub(crate) use cost::Cost;
 
 /// The growth of its fan-out with which a command is still applied, beside a quarter of that fan-out. A full window of
-/// such commands takes about 100 ms longer, and few commands of a fleet that starts have to be admitted twice.
-const FAN_OUT_TOLERANCE: u32 = 512;
+/// such commands takes up to 500 ms longer, and a backlog of registrations rarely outgrows its limits.
+const FAN_OUT_TOLERANCE: u32 = 2_048;
 
 /// Limits the number and the cost of the writes in flight.
 #[derive(Debug, Clone)]
@@ -29,7 +32,7 @@ pub(crate) struct Gate {
     writes_of_callers: Arc<FairQueue>,
     /// The backlog of a team may wait for a small window, and must leave permits for other teams meanwhile.
     writes_of_teams: Arc<FairQueue>,
-    budget: Budget,
+    budget: Arc<Budget>,
 }
 
 /// Permission for a write to have a log entry in flight, until it is dropped.
@@ -47,7 +50,7 @@ impl Gate {
             limits,
             writes_of_callers: Arc::new(FairQueue::new(usize::MAX, limits.caller_writes_busy_max)),
             writes_of_teams: Arc::new(FairQueue::with_reserve_above(limits.writes_in_flight_max)),
-            budget: Budget::new(has_late_voter),
+            budget: Arc::new(Budget::new(has_late_voter)),
         }
     }
 
@@ -68,10 +71,7 @@ impl Gate {
 
     /// Waits until a command may be proposed. Reports no overload, so it suits a write that has begun to take effect.
     pub(crate) async fn reserve(&self, cost: &Cost, deadline: &Deadline) -> Result<Arc<Reservation>, Error> {
-        let reservation = deadline.wait_for(self.budget.reserve(cost)).await?;
-        // A backlog gets room when its earlier commands time out. The route would report that it has found no leader.
-        deadline.left()?;
-        Ok(Arc::new(reservation))
+        self.budget.reserve_within(cost, deadline).await
     }
 
     /// Reopens the windows of all teams for each new leader. Commands that a hanging leader has received stay in flight
@@ -89,14 +89,15 @@ impl Gate {
     /// Counts a write. Waits for some time if the limit is reached.
     async fn enter(&self, cost: &Cost, deadline: &Deadline) -> Result<Permit, Error> {
         let wait_max = self.limits.write_wait.min(deadline.left()?);
-        let entering = async {
-            let of_caller = self.writes_of_callers.enter(cost.caller, 1).await;
-            Permit {
-                _admissions: [of_caller, self.writes_of_teams.enter(cost.team, 1).await],
-            }
-        };
-        let admitted = tokio::time::timeout(wait_max, entering).await;
-        admitted.map_err(|_| self.overloaded())
+        let (until, limits) = (Instant::now() + wait_max, &self.limits);
+        let of_caller = timeout_at(until, self.writes_of_callers.enter(cost.caller, 1)).await;
+        let of_caller =
+            of_caller.map_err(|_| self.overloaded(limits.caller_writes_busy_max, "writes of one caller"))?;
+        let of_team = timeout_at(until, self.writes_of_teams.enter(cost.team, 1)).await;
+        let of_team = of_team.map_err(|_| self.overloaded(limits.writes_in_flight_max, "writes"))?;
+        Ok(Permit {
+            _admissions: [of_caller, of_team],
+        })
     }
 
     /// The maximum length of a command, in bytes.
@@ -104,19 +105,18 @@ impl Gate {
         self.limits.command_len_max
     }
 
-    /// Encodes the command of a caller, and estimates its cost in `view`. `fan_out_min` is what the state machine has
-    /// counted, if it has rejected the command for its fan-out: the view may not show the cause yet.
+    /// Encodes the command of a caller with the limit of its fan-out, and estimates its cost in `view`.
     pub(crate) fn prepare(
         &self,
-        (caller, access): (CallerKey, Authorization),
+        caller: CallerKey,
         command: &Command,
+        access: Authorization,
         view: &State,
-        fan_out_min: FanOut,
     ) -> Result<(Bytes, Cost), Error> {
-        let fan_out = view.fan_out(command).map(|counted| counted.max(fan_out_min));
+        let fan_out = view.fan_out(command);
         let fan_out_max = fan_out
             .filter(|_| view.feature_level() >= FeatureLevel::TRAFFIC)
-            .map(|FanOut(it)| FanOut(it.saturating_add(it / 4 + FAN_OUT_TOLERANCE)));
+            .map(with_tolerance);
         let bytes = self.encode(command, Authorization { fan_out_max, ..access })?;
         let cost = Cost {
             possible: fan_out.unwrap_or_default().possible_time(),
@@ -127,10 +127,7 @@ impl Gate {
 
     /// Encodes `command`, with its authorization. Returns an error if it does not fit in a log entry.
     fn encode(&self, command: &Command, access: Authorization) -> Result<Bytes, Error> {
-        let refused = |error: EncodeError| Error::Internal {
-            problem: format!("a command cannot be encoded: {error}"),
-        };
-        let bytes = command.encode_authorized(access).map_err(refused)?;
+        let bytes = command.encode_authorized(access).map_err(not_encodable)?;
         let is_transaction = command.is_transaction();
         let max = if is_transaction {
             TRANSACTION_LEN_MAX
@@ -147,11 +144,39 @@ impl Gate {
         Ok(bytes)
     }
 
-    fn overloaded(&self) -> Error {
+    fn overloaded(&self, max: usize, what: &str) -> Error {
         Error::Overloaded {
-            what: format!("{} writes", self.limits.writes_in_flight_max),
+            what: format!("{max} {what}"),
             retry_after: self.limits.overload_retry_after,
         }
+    }
+}
+
+/// Admits an encoded command again, after the state machine has rejected it for its `actual` fan-out. Allows for twice
+/// as much, so that a fan-out which keeps growing causes few rejections.
+pub(crate) async fn admit_again(
+    (bytes, reservation): (&[u8], Arc<Reservation>),
+    FanOut(actual): FanOut,
+    deadline: &Deadline,
+) -> Result<(Bytes, Arc<Reservation>), Error> {
+    let fan_out = FanOut(actual.saturating_mul(2));
+    let (budget, mut cost) = reservation.budget_and_cost();
+    drop(reservation);
+    cost.possible = fan_out.possible_time();
+    let (command, mut access) = Command::decode_authorized(bytes).map_err(not_encodable)?;
+    access.fan_out_max = Some(with_tolerance(fan_out));
+    let bytes = command.encode_authorized(access).map_err(not_encodable)?;
+    drop(command);
+    Ok((bytes, budget.reserve_within(&cost, deadline).await?))
+}
+
+fn with_tolerance(FanOut(admitted): FanOut) -> FanOut {
+    FanOut(admitted.saturating_add(admitted / 4 + FAN_OUT_TOLERANCE))
+}
+
+fn not_encodable(error: impl Display) -> Error {
+    Error::Internal {
+        problem: format!("a command cannot be encoded: {error}"),
     }
 }
 

@@ -3,6 +3,7 @@
 //! `NotLeader` means that no log contains the command, so it is sent to the next leader until the deadline. A command
 //! that may be in a log is retried only if it is idempotent. After that, only the outcome of a retry can show whether
 //! the command took effect. An idempotent command does not wait for the response of a leader that was replaced.
+//! A command that the state machine rejects for its fan-out had no effect, and is admitted and sent again.
 
 mod proposer;
 
@@ -11,10 +12,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_consensus::{Applied, ProposeError};
 use quorate_model::MemberId;
-use quorate_state::{Command, Limit, Outcome, Rejection};
+use quorate_state::{FanOut, Limit, Outcome, Rejection};
 
 use crate::{
-    Error, Tasks, admission::Reservation, backoff::LEADER_RETRY, consensus_api::ConsensusApi, deadline::Deadline,
+    Error, Tasks,
+    admission::{Reservation, admit_again},
+    backoff::LEADER_RETRY,
+    consensus_api::ConsensusApi,
+    deadline::Deadline,
     isolation::reachable_leader,
 };
 use proposer::Proposer;
@@ -65,6 +70,13 @@ impl Submission {
         let reservation = Some(reservation);
         Self { command, reservation }
     }
+
+    /// Replaces the limit and the reservation of a command that was rejected for its fan-out.
+    async fn admit_again(self, actual: FanOut, deadline: &Deadline) -> Result<Self, Error> {
+        let reservation = self.reservation.ok_or(Rejection::FanOutExceeded { actual })?;
+        let (command, reservation) = admit_again((&self.command, reservation), actual, deadline).await?;
+        Ok(Self::reserved(command, reservation))
+    }
 }
 
 impl From<Bytes> for Submission {
@@ -106,15 +118,18 @@ impl<Q: ConsensusApi> Route<Q> {
         let mut unknown_outcome = None;
         loop {
             let result = self.attempt(hint, submission.clone(), retry, deadline).await;
-            // The first attempt may have raised the fan-out itself, and only an applied retry can show its outcome.
-            if let (Ok(applied), Some(_)) = (&result, &unknown_outcome)
-                && matches!(applied.outcome, Outcome::Rejected(Rejection::FanOutExceeded { .. }))
-                && let Some(command) = without_fan_out_max(&submission.command)
-            {
-                submission.command = command;
-                continue;
-            }
             match result {
+                Ok(Applied {
+                    outcome: Outcome::Rejected(Rejection::FanOutExceeded { actual }),
+                    ..
+                }) => {
+                    // Rare, and its future is as large as that of a whole admission.
+                    match Box::pin(submission.admit_again(actual, deadline)).await {
+                        Ok(admitted) => submission = admitted,
+                        Err(error) => return Err(unknown_outcome.map_or(error, outcome_unknown)),
+                    }
+                    continue;
+                }
                 Ok(applied) => match unknown_outcome {
                     Some(problem) if !is_conclusive(&applied.outcome) => return Err(outcome_unknown(problem)),
                     Some(_) | None => return Ok(applied),
@@ -175,13 +190,6 @@ impl<Q: ConsensusApi> Route<Q> {
     }
 }
 
-/// The same command with any fan-out. `None` if it has no limit.
-fn without_fan_out_max(bytes: &[u8]) -> Option<Bytes> {
-    let (command, mut access) = Command::decode_authorized(bytes).ok()?;
-    access.fan_out_max.take()?;
-    command.encode_authorized(access).ok()
-}
-
 /// Whether the outcome of a retry shows the outcome of the first attempt.
 fn is_conclusive(outcome: &Outcome) -> bool {
     match outcome {
@@ -218,7 +226,7 @@ fn is_conclusive(outcome: &Outcome) -> bool {
 }
 
 /// Whether the first attempt must have been rejected in the same way. This is not certain if its retained outcome may
-/// have been evicted, if the first attempt may have had capacity, or if permissions or its fan-out have changed since.
+/// have been evicted, if the first attempt may have had capacity, or if permissions have changed since.
 fn is_final_rejection(rejection: &Rejection) -> bool {
     match rejection {
         Rejection::LeaseNotFound

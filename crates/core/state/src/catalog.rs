@@ -129,6 +129,11 @@ impl Service {
         self.serving
     }
 
+    /// How many of any `count` instances are certain to serve.
+    pub(crate) fn serving_among(&self, count: usize) -> usize {
+        (self.serving + count).saturating_sub(self.len())
+    }
+
     /// The instances that a failover changes: standby copies, and active copies that rank as such.
     pub(crate) fn reserves(&self) -> usize {
         self.standby + self.demoted

@@ -94,21 +94,17 @@ pub(crate) struct Origins {
 // === impl CopyWrite ===
 
 impl CopyWrite {
-    /// The copy that one of its changes names.
+    pub(crate) fn key(&self) -> OriginKey {
+        (self.namespace.clone(), self.origin.name.clone())
+    }
+
+    /// The copy that one of the changes names.
     pub(crate) fn key_of(&self, change: &CopyChange) -> InstanceKey {
         InstanceKey {
             namespace: self.namespace.clone(),
             service: change.service.clone(),
             id: change.id.clone(),
         }
-    }
-}
-
-// === impl CopyWrite ===
-
-impl CopyWrite {
-    pub(crate) fn key(&self) -> OriginKey {
-        (self.namespace.clone(), self.origin.name.clone())
     }
 
     /// The service of one of the changes.

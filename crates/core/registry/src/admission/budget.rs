@@ -12,7 +12,7 @@ use super::{
     cost::Cost,
     window::{Place, Windows},
 };
-use crate::{Admission, CallerKey, FairQueue};
+use crate::{Admission, CallerKey, Error, FairQueue, deadline::Deadline};
 
 /// The cost of the heavy commands that one team has in flight: enough to keep the state machine busy during a commit.
 /// No command is charged more.
@@ -43,14 +43,14 @@ const READING_WRITES_MAX: usize = 2;
 const SAME_INSTANCE_MAX: usize = 8;
 
 /// The possible cost of the commands that a team has in flight. It is rarely spent, and its first measurement stops the
-/// next commands, so it can be much higher than a share.
-const POSSIBLE_IN_FLIGHT_MAX: Duration = Duration::from_millis(500);
+/// next commands, so it can be higher than a share.
+const POSSIBLE_IN_FLIGHT_MAX: Duration = Duration::from_millis(200);
 
 /// The cost that the callers of this member share.
 ///
 /// A heavy command passes the queues of its caller, of its team and of the member, each in the order of arrival. Each
 /// queue passes one share on to the next queue. So callers and teams get equal time, and not equal numbers of commands.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub(super) struct Budget {
     /// For light and for heavy estimates.
     of_instances: [Arc<FairQueue>; 2],
@@ -64,7 +64,7 @@ pub(super) struct Budget {
     heavy: Arc<FairQueue>,
     reading_writes: Arc<FairQueue>,
     /// For light and for heavy estimates, so that the batches of a caller do not make its single writes heavy.
-    corrections: [Arc<Corrections>; 2],
+    corrections: [Corrections; 2],
     has_late_voter: watch::Receiver<bool>,
 }
 
@@ -74,7 +74,7 @@ pub(crate) struct Reservation {
     _admissions: [Option<Admission>; 6],
     place: Place,
     cost: Cost,
-    corrections: Arc<Corrections>,
+    budget: Arc<Budget>,
 }
 
 // === impl Budget ===
@@ -103,7 +103,18 @@ impl Budget {
     }
 
     /// Waits for the turn of the caller, and for room in the budget.
-    pub(super) async fn reserve(&self, cost: &Cost) -> Reservation {
+    pub(super) async fn reserve_within(
+        self: &Arc<Self>,
+        cost: &Cost,
+        deadline: &Deadline,
+    ) -> Result<Arc<Reservation>, Error> {
+        let reservation = deadline.wait_for(self.reserve(cost)).await?;
+        // A backlog gets room when its earlier commands time out. The route would report that it has found no leader.
+        deadline.left()?;
+        Ok(Arc::new(reservation))
+    }
+
+    async fn reserve(self: &Arc<Self>, cost: &Cost) -> Reservation {
         let (mut of_instance, mut possible, class) = (None, None, class_of(cost));
         if let Some(instance) = cost.instance {
             of_instance = Some(self.of_instances[class].enter(instance, 1).await);
@@ -135,7 +146,7 @@ impl Budget {
             _admissions: [of_instance, possible, Some(first), of_team, reading, of_member],
             place,
             cost: *cost,
-            corrections: Arc::clone(self.corrections_for(cost)),
+            budget: Arc::clone(self),
         }
     }
 
@@ -184,7 +195,7 @@ impl Budget {
         drop(timeout(SLOWDOWN * in_flight, has_late_voter.wait_for(|it| !it)).await);
     }
 
-    fn corrections_for(&self, cost: &Cost) -> &Arc<Corrections> {
+    fn corrections_for(&self, cost: &Cost) -> &Corrections {
         &self.corrections[class_of(cost)]
     }
 
@@ -210,11 +221,17 @@ fn micros(time: Duration) -> usize {
 // === impl Reservation ===
 
 impl Reservation {
+    pub(super) fn budget_and_cost(&self) -> (Arc<Budget>, Cost) {
+        (Arc::clone(&self.budget), self.cost)
+    }
+
     /// Records the time that the leader needed to apply the command.
     pub(crate) fn record(&self, apply_time: Duration) {
         // No charge is higher, and a longer time may be a pause of the leader's process.
         let apply_time = apply_time.min(HEAVY_SHARE);
-        self.corrections.record(self.cost.caller, self.cost.apply, apply_time);
+        self.budget
+            .corrections_for(&self.cost)
+            .record(self.cost.caller, self.cost.apply, apply_time);
         self.place.record(apply_time);
     }
 

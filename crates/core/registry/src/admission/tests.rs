@@ -9,7 +9,7 @@ use quorate_model::{
     Weight,
     keys::{KeyName, KeyPrefix, Transaction},
 };
-use quorate_state::{ConsulCommand, KeyWrite, Mutation, State, Verb, Verbs};
+use quorate_state::{ConsulCommand, KeyWrite, Mutation, Outcome, State, Verb, Verbs};
 use tokio::runtime::Handle;
 
 use super::*;
@@ -102,9 +102,9 @@ async fn write_beyond_the_limit_is_rejected_after_a_short_wait() {
     let first = gate.enter(&cost_us(20), &deadline(LONG)).await.unwrap();
     let _second = gate.enter(&cost_us(20), &deadline(LONG)).await.unwrap();
 
-    let started = tokio::time::Instant::now();
+    let started = Instant::now();
     let refused = gate.enter(&cost_us(20), &deadline(LONG)).await.unwrap_err();
-    assert_eq!(refused, gate.overloaded());
+    assert_eq!(refused, gate.overloaded(2, "writes"));
     assert_eq!(started.elapsed(), Limits::default().write_wait);
 
     drop(first);
@@ -223,7 +223,36 @@ async fn possible_cost_limits_the_light_commands_of_each_team() {
         ..cost_us(20)
     };
     let in_flight = [CALLER, OTHER].map(|caller| fill(&gate, caller, cost));
-    assert_eq!(in_flight.each_ref().map(Vec::len), [20; 2]);
+    assert_eq!(in_flight.each_ref().map(Vec::len), [8; 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn command_that_was_rejected_for_its_fan_out_waits_for_that_cost_even_after_an_unknown_outcome() {
+    let (gate, problem) = (new_gate(Limits::default()), "no response".to_owned());
+    let exceeded = Applied {
+        outcome: Outcome::Rejected(Rejection::FanOutExceeded { actual: FanOut(70_000) }),
+        ..applied(6)
+    };
+    let write = async || {
+        let ((script, _), limit) = (ScriptedConsensus::new(Some(2)), deadline(LONG));
+        let unknown = Err(ProposeError::OutcomeUnknown(problem.clone()));
+        script.set_proposal_results([unknown, Ok(exceeded.clone()), Ok(applied(7))]);
+        let reservation = gate.reserve(&cost_us(20), &limit).await.unwrap();
+        let submission = Submission::reserved(register(0).encode().unwrap(), reservation);
+        Route::new(script).propose(submission, Retry::Idempotent, &limit).await
+    };
+    assert_eq!(write().await, Ok(applied(7)));
+    let costly = Cost {
+        possible: Duration::from_millis(100),
+        ..cost_us(20)
+    };
+    let _in_flight = fill(&gate, CALLER, costly);
+    assert_eq!(
+        write().await,
+        Err(Error::OutcomeUnknown {
+            problem: problem.clone()
+        })
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -244,7 +273,7 @@ async fn isolated_member_refuses_a_burst_within_a_second() {
     let (gate, limit, cost) = (new_gate(Limits::default()), deadline(LONG), cost_us(20));
     let (script, _) = ScriptedConsensus::new(None);
     script.isolate();
-    let (route, started) = (Route::new(script), tokio::time::Instant::now());
+    let (route, started) = (Route::new(script), Instant::now());
     let write = || async {
         let submission = Submission::reserved(Bytes::new(), gate.reserve(&cost, &limit).await?);
         route.propose(submission, Retry::NotIdempotent, &limit).await
@@ -436,7 +465,7 @@ async fn late_voter_slows_costly_commands_for_a_limited_time() {
     let (is_late, limit) = (watch::Sender::new(true), deadline(LONG));
     let gate = Gate::new(Limits::default(), is_late.subscribe());
     for (micros, wait_ms) in [(100, 0), (500, 8), (50_000, 800)] {
-        let started = tokio::time::Instant::now();
+        let started = Instant::now();
         gate.reserve(&cost_us(micros), &limit).await.unwrap();
         assert_eq!(started.elapsed(), Duration::from_millis(wait_ms));
     }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use quorate_consensus::Applied;
 use quorate_model::{RequestKey, Revision};
-use quorate_state::{Authorization, Command, FanOut, ItemOutcome, Outcome, Rejection};
+use quorate_state::{Authorization, Command, ItemOutcome, Outcome, Rejection};
 
 use super::{BatchOutcomes, Done, Entry, PackedBatch};
 use crate::{
@@ -23,6 +23,9 @@ pub(crate) struct BatchRun {
     /// The highest revision of an applied entry.
     pub(crate) revision: Option<Revision>,
 }
+
+/// The outcome of an entry if a caller has lost permissions since it was authorized.
+const ACCESS_NARROWED: Outcome = Outcome::Rejected(Rejection::AccessNarrowed);
 
 /// Authorizes the items of a batch.
 pub(crate) trait AuthorizeItems: Sync {
@@ -131,37 +134,27 @@ impl BatchRun {
 // === impl BatchContext ===
 
 impl<Q: ConsensusApi, A: AuthorizeItems> BatchContext<'_, Q, A> {
-    /// Proposes an entry with its authorization. Authorizes its items again if the authorization is outdated, and admits
-    /// the entry again if its fan-out has grown.
+    /// Proposes an entry with its authorization. If that is outdated, authorizes its items again.
     async fn propose(&self, mut items: Entry, mut access: Authorization, is_only_entry: bool) -> EntryResult {
-        let (mut refused, mut fan_out) = (BatchOutcomes::new(), FanOut::default());
+        let mut refused = BatchOutcomes::new();
         loop {
             let positions: Vec<_> = items.iter().map(|(position, _)| *position).collect();
             // Only the bytes stay during the wait, so that the next request reuses the memory of the items.
-            let command = self.prepare(items, access, fan_out);
+            let command = self.encode(items, access);
             let mut applied = match command.clone() {
                 Ok((bytes, cost)) => self.propose_command(bytes, &cost, is_only_entry).await,
                 Err(error) => Err(error),
             };
-            if let Ok(Applied {
-                outcome: Outcome::Rejected(rejection),
-                ..
-            }) = &applied
+            if matches!(&applied, Ok(applied) if applied.outcome == ACCESS_NARROWED)
                 && let Ok(Ok(Command::Batch { items: again, .. })) = command.map(|(bytes, _)| Command::decode(&bytes))
             {
-                if let Rejection::FanOutExceeded { actual } = rejection {
-                    (items, fan_out) = (again, *actual);
-                    continue;
-                }
-                if *rejection == Rejection::AccessNarrowed {
-                    match self.authorizer.authorize(again, true).await {
-                        Ok(authorized) => {
-                            (items, access) = (authorized.accepted, authorized.access);
-                            refused.extend(authorized.refused);
-                            continue;
-                        }
-                        Err(error) => applied = Err(error),
+                match self.authorizer.authorize(again, true).await {
+                    Ok(authorized) => {
+                        (items, access) = (authorized.accepted, authorized.access);
+                        refused.extend(authorized.refused);
+                        continue;
                     }
+                    Err(error) => applied = Err(error),
                 }
             }
             return EntryResult {
@@ -172,11 +165,10 @@ impl<Q: ConsensusApi, A: AuthorizeItems> BatchContext<'_, Q, A> {
         }
     }
 
-    fn prepare(&self, items: Entry, access: Authorization, fan_out_min: FanOut) -> Result<(Bytes, Cost), Error> {
+    fn encode(&self, items: Entry, access: Authorization) -> Result<(Bytes, Cost), Error> {
         let key = self.request_key;
         let command = Command::Batch { key, items };
-        self.gate
-            .prepare((self.caller, access), &command, &self.consensus.view(), fan_out_min)
+        self.gate.prepare(self.caller, &command, access, &self.consensus.view())
     }
 
     async fn propose_command(&self, command: Bytes, cost: &Cost, is_only_entry: bool) -> Result<Applied, Error> {

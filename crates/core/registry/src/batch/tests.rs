@@ -264,7 +264,7 @@ async fn entry_is_admitted_again_with_the_fan_out_that_the_state_machine_has_cou
     let BatchRun { outcomes, .. } = run(&script, packed, None).await;
     assert!(outcomes.len() == 2 && outcomes.values().all(Result::is_ok));
     let limit = |bytes: &bytes::Bytes| Command::decode_authorized(bytes).unwrap().1.fan_out_max.unwrap().0;
-    assert_eq!(script.proposed().iter().map(limit).collect::<Vec<_>>(), [512, 10_512]);
+    assert_eq!(script.proposed().iter().map(limit).collect::<Vec<_>>(), [2_048, 22_048]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -10,7 +10,7 @@ use quorate_model::{
     Permission, Renewal, RequestKey, Revision, ServiceAction, Takeover, Verdict,
 };
 use quorate_state::{
-    Authorization, Command, CommandProperties, Effect, FanOut, Mutation, MutationOutcome, Outcome, RegistrationChange,
+    Authorization, Command, CommandProperties, Effect, Mutation, MutationOutcome, Outcome, RegistrationChange,
     Rejection, VerbOutcome,
 };
 
@@ -245,7 +245,7 @@ impl CallerRegistry {
         if let Command::Mutate(Mutation::Register { key, .. }) = command {
             self.check_capacity(key, deadline).await?;
         }
-        let (encoded, cost) = self.prepare(command, access, FanOut::default())?;
+        let (encoded, cost) = self.prepare(command, access)?;
         let (_permit, reservation) = gate.admit(&cost, deadline).await?;
         let submission = Submission::reserved(encoded, reservation);
         let target = || vec![target_of(command)];
@@ -261,19 +261,13 @@ impl CallerRegistry {
         applied
     }
 
-    /// Encodes a command of this caller, and estimates its cost. See [`Gate::prepare`](crate::admission::Gate::prepare).
-    pub(crate) fn prepare(
-        &self,
-        command: &Command,
-        access: Authorization,
-        fan_out_min: FanOut,
-    ) -> Result<(Bytes, Cost), Error> {
+    /// Encodes a command of this caller, and estimates its cost.
+    pub(crate) fn prepare(&self, command: &Command, access: Authorization) -> Result<(Bytes, Cost), Error> {
         let Shared { gate, consensus, .. } = &*self.shared;
-        gate.prepare((self.caller_key(), access), command, &consensus.view(), fan_out_min)
+        gate.prepare(self.caller_key(), command, access, &consensus.view())
     }
 
-    /// Proposes an admitted command. Authorizes and admits the command again if a caller has lost permissions since, or
-    /// if its fan-out has grown.
+    /// Proposes an authorized command. If a caller has lost permissions since, authorizes and admits it again.
     async fn propose(
         &self,
         command: &Command,
@@ -285,19 +279,15 @@ impl CallerRegistry {
         let Shared {
             gate, route, reader, ..
         } = &*self.shared;
-        let mut fan_out = FanOut::default();
         loop {
             let applied = route.propose(submission, retry, deadline).await;
             let applied = applied.map_err(|error| self.shared.with_silent_members(error))?;
-            if let Outcome::Rejected(Rejection::FanOutExceeded { actual }) = applied.outcome {
-                fan_out = actual;
-            } else if applied.outcome == Outcome::Rejected(Rejection::AccessNarrowed) {
-                // This member may not have applied the change yet.
-                reader.barrier(deadline).await?;
-            } else {
+            if applied.outcome != Outcome::Rejected(Rejection::AccessNarrowed) {
                 return Ok(applied);
             }
-            let (encoded, cost) = self.prepare(command, self.authorize_write(needs, deadline).await?, fan_out)?;
+            // This member may not have applied the change yet.
+            reader.barrier(deadline).await?;
+            let (encoded, cost) = self.prepare(command, self.authorize_write(needs, deadline).await?)?;
             submission = Submission::reserved(encoded, gate.reserve(&cost, deadline).await?);
         }
     }

@@ -6,9 +6,7 @@ use quorate_model::{
     ClusterAction, Consistency, FeatureLevel, Incarnation, LeaseId, LeaseTtl, Load, Owner, PageRequest, Permission,
     RemoveAfter, Renewal, TokenId,
 };
-use quorate_state::{
-    Authorization, Command, Effect, FanOut, LeaseGrant, LeaseRecord, Outcome, Rejection, State, is_timer,
-};
+use quorate_state::{Authorization, Command, Effect, LeaseGrant, LeaseRecord, Outcome, Rejection, State, is_timer};
 use tokio::{sync::watch, task::yield_now};
 
 use crate::{
@@ -360,32 +358,20 @@ impl CallerRegistry {
                 return Err(Error::UpgradePending { required, level });
             }
             value = true;
-            self.commit_without_permission(&command, &deadline).await?;
-        }
-        let header = self.header(&self.shared.reader.current_view());
-        Ok(WithHeader { header, value })
-    }
-
-    /// Commits an idempotent command for which the caller has given another proof than a permission.
-    async fn commit_without_permission(&self, command: &Command, deadline: &Deadline) -> Result<(), Error> {
-        let mut fan_out = FanOut::default();
-        loop {
-            let (encoded, cost) = self.prepare(command, Authorization::default(), fan_out)?;
-            let (_permit, reservation) = self.shared.gate.admit(&cost, deadline).await?;
+            let (encoded, cost) = self.prepare(&command, Authorization::default())?;
+            let (_permit, reservation) = self.shared.gate.admit(&cost, &deadline).await?;
             let submission = Submission::reserved(encoded, reservation);
             let applied = self
                 .shared
                 .route
-                .propose(submission, Retry::Idempotent, deadline)
+                .propose(submission, Retry::Idempotent, &deadline)
                 .await?;
-            let Outcome::Rejected(rejection) = applied.outcome else {
-                return Ok(());
-            };
-            let Rejection::FanOutExceeded { actual } = rejection else {
+            if let Outcome::Rejected(rejection) = applied.outcome {
                 return Err(rejection.into());
-            };
-            fan_out = actual;
+            }
         }
+        let header = self.header(&self.shared.reader.current_view());
+        Ok(WithHeader { header, value })
     }
 
     /// Returns one lease. Requires the permission to read the cluster, or all instances of the lease. A lease without

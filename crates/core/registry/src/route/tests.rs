@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use quorate_state::{Authorization, FanOut};
-
 use super::*;
 use crate::testing::{ScriptedConsensus, applied, deadline, member};
 
@@ -83,26 +81,6 @@ async fn idempotent_command_is_retried_with_the_same_bytes() {
     assert_eq!(propose_with(&script, Retry::Idempotent, LONG).await, Ok(applied(7)));
     assert_eq!(script.proposed_to(), [2, 2, 3, 2]);
     assert!(script.proposed().iter().all(|command| command == "command"));
-}
-
-#[tokio::test(start_paused = true)]
-async fn retry_shows_the_outcome_of_an_attempt_that_has_raised_its_own_fan_out() {
-    let (script, _) = ScriptedConsensus::new(Some(2));
-    let outcome = Outcome::Rejected(Rejection::FanOutExceeded { actual: FanOut(9_000) });
-    script.set_proposal_results([unknown(), Ok(Applied { outcome, ..applied(6) }), Ok(applied(7))]);
-    let [limited, unlimited] = [Some(FanOut(512)), None].map(|fan_out_max| {
-        let access = Authorization {
-            fan_out_max,
-            ..Authorization::default()
-        };
-        Command::PassTime.encode_authorized(access).unwrap()
-    });
-    let (route, limit) = (Route::new(script.clone()), deadline(LONG));
-    assert_eq!(
-        route.propose(limited.clone().into(), Retry::Idempotent, &limit).await,
-        Ok(applied(7))
-    );
-    assert_eq!(script.proposed(), [limited.clone(), limited, unlimited]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -25,11 +25,7 @@ pub(super) fn apply(state: &mut State, write: &CopyWrite) -> Applied {
     }
     let (mut outcomes, mut events, mut last_lease) = (Vec::new(), Vec::new(), None);
     for change in &write.changes {
-        let key = InstanceKey {
-            namespace: write.namespace.clone(),
-            service: change.service.clone(),
-            id: change.id.clone(),
-        };
+        let key = write.key_of(change);
         let applied = match &change.spec {
             Some(spec) => quota_rules::write_instance(state, &key, |state| {
                 put(state, write, key.clone(), spec, &mut last_lease)

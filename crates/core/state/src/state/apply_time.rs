@@ -208,7 +208,7 @@ impl Estimate<'_> {
         }
         // The search for the scale ends at the first available instance that needs the scale.
         if let Some((_, count)) = state.traffic.coarsest(&service_key)
-            && 2 * serving_among(service, count) < service.len()
+            && 2 * service.serving_among(count) < service.len()
         {
             self.add_service(service_key, EXAMINED);
         }
@@ -244,7 +244,7 @@ impl Estimate<'_> {
         if needed == Scale::Fine || self.state.feature_level < FeatureLevel::TRAFFIC {
             return;
         }
-        if needed > coarsest || needed == coarsest && serving_among(service, count) <= 1 {
+        if needed > coarsest || needed == coarsest && service.serving_among(count) <= 1 {
             self.add_service(service.key().clone(), AFFECTED);
         }
     }
@@ -390,11 +390,6 @@ impl Estimate<'_> {
 
 fn times(count: usize, each: Duration) -> Duration {
     each.saturating_mul(u32::try_from(count).unwrap_or(u32::MAX))
-}
-
-/// How many of `count` instances of a service are certain to serve.
-fn serving_among(service: &Service, count: usize) -> usize {
-    (service.serving() + count).saturating_sub(service.len())
 }
 
 /// Whether a mutation of its record states that a node warns or fails.

@@ -3,13 +3,13 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use quorate_model::{
-    EffectiveState, FeatureLevel, GuardScope, Instance, InstanceId, InstanceKey, OverrideKind, ServiceKey,
+    FeatureLevel, GuardScope, Instance, InstanceId, InstanceKey, OverrideKind, ServiceKey,
     traffic::{NodeHealth, Scale, Traffic},
 };
 
 use super::State;
 use crate::{
-    Event,
+    EffectiveStates, Event,
     traffic::{self, NODES, Scales, host_of, needed_scale},
 };
 
@@ -185,9 +185,7 @@ impl State {
             if scale == coarsest {
                 break;
             }
-            let is_in_effect =
-                |state: EffectiveState| state.is_available(instance) && !state.overrides.contains(OverrideKind::Weight);
-            if needed_scale(instance) > scale && is_in_effect(states.effective_state(instance)) {
+            if needed_scale(instance) > scale && has_own_weight_in_effect(&states, instance) {
                 scale = needed_scale(instance);
             }
         }
@@ -207,4 +205,10 @@ impl State {
             Event::Put { instance, previous }
         })
     }
+}
+
+/// Whether the weight of an instance counts for the scale of its service.
+pub(super) fn has_own_weight_in_effect(states: &EffectiveStates, instance: &Instance) -> bool {
+    let state = states.effective_state(instance);
+    state.is_available(instance) && !state.overrides.contains(OverrideKind::Weight)
 }

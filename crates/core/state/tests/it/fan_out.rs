@@ -1,10 +1,13 @@
 //! The fan-out of commands. The numbers decide the results of entries, so they belong to the feature level.
 
-use quorate_model::{FeatureLevel, Verdict};
+use std::ops::Range;
+
+use quorate_model::{FeatureLevel, Verdict, VersionEffect};
 use quorate_state::{Authorization, Command, FanOut, Outcome, Rejection};
 
 use crate::{
     copies,
+    governance::{set_minimum, set_version},
     samples::{
         Node, atomic, batch, deregister, drain, grant, parts, position, register, register_with_lease, revoke,
         snapshot_round_trip, spec,
@@ -60,7 +63,7 @@ fn instance_with_a_large_weight_counts_the_change_of_its_whole_service_once() {
     let mut node = with_service();
     node.apply(&register_in_consul("a:0", 10_000));
     let (large, small) = (drain("a:0", 500), drain("a:1", 500));
-    assert_eq!((fan_out(&node, &large), fan_out(&node, &small)), (700, 100));
+    assert_eq!((fan_out(&node, &large), fan_out(&node, &small)), (700, 12));
     assert_eq!(fan_out(&node, &batch(None, vec![small.clone(), large.clone()])), 700);
     assert_eq!(fan_out(&node, &atomic(vec![large, small])), 700);
 }
@@ -78,16 +81,67 @@ fn node_counts_its_instances_and_their_services() {
 }
 
 #[test]
-fn standby_copies_count_for_each_change_of_their_service() {
-    let mut node = with_service();
+fn large_weights_count_only_if_the_command_can_take_the_last_of_them_out() {
+    let mut node = Node::at_level(FeatureLevel::TRAFFIC);
+    for id in 0..100 {
+        node.apply(&register_in_consul(&format!("a:{id}"), 10_000));
+    }
+    node.apply(&set_node("a", Verdict::Passing));
+    let drains = |ids: Range<u32>| batch(None, ids.map(|id| drain(&format!("a:{id}"), 500)).collect());
+    assert_eq!(
+        (fan_out(&node, &drains(0..99)), fan_out(&node, &drains(0..100))),
+        (0, 700)
+    );
+    assert_eq!(fan_out(&node, &set_node("a", Verdict::Critical)), 600 + 700);
+    node.apply(&drains(0..60));
+    assert_eq!(fan_out(&node, &drains(60..61)), 7, "the search for the scale");
+    assert_eq!(fan_out(&node, &drains(60..100)), 700);
+}
+
+#[test]
+fn standby_copies_count_only_near_a_failover() {
+    let mut node = Node::at_level(FeatureLevel::TRAFFIC);
     node.apply(&grant("owner", 1));
     let lease = node.state.revision().get();
     node.apply(&register_with_lease("leased", lease));
+    node.apply(&register("other", spec(parts(80))));
     node.apply(&copies::write("east", true, &[("east.1", 80), ("east.2", 80)]));
-    let removal = copies::write("east", true, &[("east.1", 0)]);
-    for command in [deregister("10", None), revoke(lease), removal] {
-        assert_eq!(fan_out(&node, &command), 103 + 12, "{command:?}");
+    let commands = [
+        deregister("leased", None),
+        revoke(lease),
+        copies::write("east", true, &[("east.1", 0)]),
+    ];
+    assert_eq!(commands.each_ref().map(|it| fan_out(&node, it)), [0; 3]);
+    node.apply(&drain("other", 500));
+    assert_eq!(commands.each_ref().map(|it| fan_out(&node, it)), [4 + 6 * 3; 3]);
+}
+
+#[test]
+fn overrides_count_only_if_they_bring_a_failover_near() {
+    let mut node = Node::at_level(FeatureLevel::TRAFFIC);
+    for id in 0..100 {
+        node.apply(&register_in_consul(&format!("a:{id}"), 1));
     }
+    node.apply(&copies::write("east", true, &[("east.1", 80)]));
+    node.apply(&set_version("1", VersionEffect::Disable, 0, true));
+    assert_eq!(
+        fan_out(&node, &drain("a:0", 500)),
+        12,
+        "the search for a serving instance"
+    );
+    node.apply(&set_version("2", VersionEffect::Disable, 0, true));
+    assert_eq!(fan_out(&node, &drain("a:0", 500)), 101 + 6);
+}
+
+#[test]
+fn minimum_counts_its_service_for_drains() {
+    let mut node = with_service();
+    node.apply(&set_minimum("web", 1));
+    assert_eq!(
+        fan_out(&node, &batch(None, vec![drain("10", 500), drain("11", 500)])),
+        20
+    );
+    assert_eq!(fan_out(&node, &deregister("10", None)), 0);
 }
 
 #[test]
