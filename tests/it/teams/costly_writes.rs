@@ -183,14 +183,13 @@ async fn write_overtakes_changes_of_the_scale_by_a_node_with_one_instance() {
 }
 
 #[tokio::test]
-async fn writes_in_flight_succeed_while_their_service_gets_its_first_large_weight() {
-    let (site, _) = start().await;
-    let api = site.native().await;
-    enlarge_window(&api).await;
-    let first = ("POST /v1/batch".to_owned(), json!({"items": [with_large_weight(0)]}));
-    let removals = (1..=32).map(|id| (format!("DELETE /v1/services/a-large/instances/{id}"), json!({})));
-    let responses = join_all(std::iter::once(first).chain(removals).map(|request| api.call(request))).await;
-    assert!(responses[1..].iter().all(|it| it["existed"] == true), "{responses:?}");
+async fn write_succeeds_in_a_second_entry_if_its_member_has_missed_its_fan_out() {
+    // No view knows the instances of a node before the first record of any node.
+    let (site, neighbour) = start().await;
+    let (api, before) = (site.native().await, write(&neighbour, 1).await);
+    let line = "PUT /v1/namespaces/consul/services/nodes/instances/127.9.9.9".to_owned();
+    let registered = api.call((line, json!({"endpoints": endpoints()}))).await;
+    assert!(revision_of(&registered) >= before + 2, "{registered} after {before}");
 }
 
 #[tokio::test]

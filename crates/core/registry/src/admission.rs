@@ -3,13 +3,14 @@
 mod budget;
 mod corrections;
 mod cost;
+mod fan_out;
 mod window;
 
 use std::{fmt::Display, sync::Arc};
 
 use bytes::Bytes;
 use quorate_model::{FeatureLevel, InstanceSpec, keys::limits::TRANSACTION_LEN_MAX};
-use quorate_state::{Authorization, Command, FanOut, Rejection, State};
+use quorate_state::{Authorization, Command, Rejection, State};
 use tokio::{
     sync::watch,
     time::{Instant, timeout_at},
@@ -20,10 +21,7 @@ use crate::{Admission, CallerKey, Error, FairQueue, Limits, Trust, consensus_api
 use budget::Budget;
 pub(crate) use budget::Reservation;
 pub(crate) use cost::Cost;
-
-/// The growth of its fan-out with which a command is still applied, beside a quarter of that fan-out. A full window of
-/// such commands takes up to 500 ms longer, and a backlog of registrations rarely outgrows its limits.
-const FAN_OUT_TOLERANCE: u32 = 2_048;
+pub(crate) use fan_out::{admit_again, lower_fan_out};
 
 /// Limits the number and the cost of the writes in flight.
 #[derive(Debug, Clone)]
@@ -116,7 +114,7 @@ impl Gate {
         let fan_out = view.fan_out(command);
         let fan_out_max = fan_out
             .filter(|_| view.feature_level() >= FeatureLevel::TRAFFIC)
-            .map(with_tolerance);
+            .map(fan_out::with_tolerance);
         let bytes = self.encode(command, Authorization { fan_out_max, ..access })?;
         let cost = Cost {
             possible: fan_out.unwrap_or_default().possible_time(),
@@ -150,28 +148,6 @@ impl Gate {
             retry_after: self.limits.overload_retry_after,
         }
     }
-}
-
-/// Admits an encoded command again, after the state machine has rejected it for its `actual` fan-out. Allows for twice
-/// as much, so that a fan-out which keeps growing causes few rejections.
-pub(crate) async fn admit_again(
-    (bytes, reservation): (&[u8], Arc<Reservation>),
-    FanOut(actual): FanOut,
-    deadline: &Deadline,
-) -> Result<(Bytes, Arc<Reservation>), Error> {
-    let fan_out = FanOut(actual.saturating_mul(2));
-    let (budget, mut cost) = reservation.budget_and_cost();
-    drop(reservation);
-    cost.possible = fan_out.possible_time();
-    let (command, mut access) = Command::decode_authorized(bytes).map_err(not_encodable)?;
-    access.fan_out_max = Some(with_tolerance(fan_out));
-    let bytes = command.encode_authorized(access).map_err(not_encodable)?;
-    drop(command);
-    Ok((bytes, budget.reserve_within(&cost, deadline).await?))
-}
-
-fn with_tolerance(FanOut(admitted): FanOut) -> FanOut {
-    FanOut(admitted.saturating_add(admitted / 4 + FAN_OUT_TOLERANCE))
 }
 
 fn not_encodable(error: impl Display) -> Error {

@@ -11,12 +11,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_consensus::{Applied, ProposeError};
-use quorate_model::MemberId;
+use quorate_model::{MemberId, Revision};
 use quorate_state::{FanOut, Limit, Outcome, Rejection};
 
 use crate::{
     Error, Tasks,
-    admission::{Reservation, admit_again},
+    admission::{Reservation, admit_again, lower_fan_out},
     backoff::LEADER_RETRY,
     consensus_api::ConsensusApi,
     deadline::Deadline,
@@ -116,11 +116,13 @@ impl<Q: ConsensusApi> Route<Q> {
         let mut hint = None;
         // The error of an attempt that may have appended the command.
         let mut unknown_outcome = None;
+        self.lower_fan_out(&mut submission, Revision::ZERO);
         loop {
             let result = self.attempt(hint, submission.clone(), retry, deadline).await;
             match result {
                 Ok(Applied {
                     outcome: Outcome::Rejected(Rejection::FanOutExceeded { actual }),
+                    revision,
                     ..
                 }) => {
                     // Rare, and its future is as large as that of a whole admission.
@@ -128,6 +130,7 @@ impl<Q: ConsensusApi> Route<Q> {
                         Ok(admitted) => submission = admitted,
                         Err(error) => return Err(unknown_outcome.map_or(error, outcome_unknown)),
                     }
+                    self.lower_fan_out(&mut submission, revision);
                     continue;
                 }
                 Ok(applied) => match unknown_outcome {
@@ -146,6 +149,17 @@ impl<Q: ConsensusApi> Route<Q> {
                 }
             }
             backoff.wait().await;
+        }
+    }
+
+    /// Counts the fan-out of a command again after its admission, unless the view is older than `rejected_at`.
+    fn lower_fan_out(&self, submission: &mut Submission, rejected_at: Revision) {
+        let reservation = submission.reservation.as_mut().filter(|it| it.has_fan_out());
+        if let Some(reservation) = reservation.and_then(Arc::get_mut)
+            && let view = self.consensus.view()
+            && view.revision() >= rejected_at
+        {
+            lower_fan_out(&mut submission.command, reservation, &view);
         }
     }
 

@@ -43,7 +43,7 @@ const READING_WRITES_MAX: usize = 2;
 const SAME_INSTANCE_MAX: usize = 8;
 
 /// The possible cost of the commands that a team has in flight. It is rarely spent, and its first measurement stops the
-/// next commands, so it can be higher than a share.
+/// next commands, so it can be higher than a share. A light possible cost is not counted.
 const POSSIBLE_IN_FLIGHT_MAX: Duration = Duration::from_millis(200);
 
 /// The cost that the callers of this member share.
@@ -71,7 +71,8 @@ pub(super) struct Budget {
 /// The part of the budget that a command occupies, until this is dropped.
 #[derive(Debug)]
 pub(crate) struct Reservation {
-    _admissions: [Option<Admission>; 6],
+    _admissions: [Option<Admission>; 5],
+    possible: Option<Admission>,
     place: Place,
     cost: Cost,
     budget: Arc<Budget>,
@@ -143,7 +144,8 @@ impl Budget {
             place
         };
         Reservation {
-            _admissions: [of_instance, possible, Some(first), of_team, reading, of_member],
+            _admissions: [of_instance, Some(first), of_team, reading, of_member],
+            possible,
             place,
             cost: *cost,
             budget: Arc::clone(self),
@@ -221,6 +223,23 @@ fn micros(time: Duration) -> usize {
 // === impl Reservation ===
 
 impl Reservation {
+    /// Whether the command occupies a part of the possible cost of its team.
+    pub(crate) fn has_fan_out(&self) -> bool {
+        self.possible.is_some()
+    }
+
+    pub(super) fn possible(&self) -> Duration {
+        self.cost.possible
+    }
+
+    pub(super) fn lower_possible(&mut self, possible: Duration) {
+        self.cost.possible = possible;
+        self.possible.take_if(|_| possible <= LIGHT_COST_MAX);
+        if let Some(admission) = &mut self.possible {
+            admission.shrink_to(micros(possible));
+        }
+    }
+
     pub(super) fn budget_and_cost(&self) -> (Arc<Budget>, Cost) {
         (Arc::clone(&self.budget), self.cost)
     }

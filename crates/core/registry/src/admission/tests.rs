@@ -9,7 +9,7 @@ use quorate_model::{
     Weight,
     keys::{KeyName, KeyPrefix, Transaction},
 };
-use quorate_state::{ConsulCommand, KeyWrite, Mutation, Outcome, State, Verb, Verbs};
+use quorate_state::{ConsulCommand, FanOut, KeyWrite, Mutation, Outcome, State, Verb, Verbs};
 use tokio::runtime::Handle;
 
 use super::*;
@@ -253,6 +253,34 @@ async fn command_that_was_rejected_for_its_fan_out_waits_for_that_cost_even_afte
             problem: problem.clone()
         })
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn command_whose_fan_out_has_fallen_during_its_wait_frees_that_cost_and_gets_a_lower_limit() {
+    let (gate, limit) = (new_gate(Limits::default()), deadline(LONG));
+    let (script, _) = ScriptedConsensus::new(Some(2));
+    script.set_proposal_results([Ok(applied(7))]);
+    let release = script.hold_next_batch();
+    let cost = Cost {
+        possible: Duration::from_millis(200),
+        ..cost_us(20)
+    };
+    let access = Authorization {
+        fan_out_max: Some(FanOut(400_000)),
+        ..Authorization::default()
+    };
+    let bytes = register(0).encode_authorized(access).unwrap();
+    let submission = Submission::reserved(bytes, gate.reserve(&cost, &limit).await.unwrap());
+    assert!(gate.reserve(&cost, &limit).now_or_never().is_none());
+    let tasks = Tasks::new(Handle::current());
+    let route = Route::start(script.clone(), &tasks);
+    let (written, ()) = tokio::join!(route.propose(submission, Retry::NotIdempotent, &limit), async {
+        let _next = gate.reserve(&cost, &limit).await.unwrap();
+        release.send(()).unwrap();
+    });
+    assert_eq!(written, Ok(applied(7)));
+    let (_, sent) = Command::decode_authorized(&script.proposed()[0]).unwrap();
+    assert_eq!(sent.fan_out_max, Some(FanOut(2_048)));
 }
 
 #[tokio::test(start_paused = true)]

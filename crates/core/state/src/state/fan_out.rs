@@ -5,14 +5,17 @@
 //! So this count decides the results of entries, and **each change of it needs a feature level**.
 //! See docs/adr/0060-cost-of-writes.md.
 
+mod service_changes;
+
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_model::{InstanceId, InstanceKey, LeaseId, ServiceKey, traffic::Scale};
+use quorate_model::{InstanceId, InstanceKey, LeaseId, ServiceKey};
 
-use super::{State, traffic::has_own_weight_in_effect};
+use self::service_changes::ServiceChanges;
+use super::State;
 use crate::{
-    Command, ConsulCommand, Mutation, Operation, Rejection, Service,
-    traffic::{NODES, host_of, needed_scale},
+    Command, ConsulCommand, Mutation, Operation, Rejection,
+    traffic::{NODES, host_of},
 };
 
 /// An instance whose effective state changes costs as much as this many instances that are only examined.
@@ -20,9 +23,6 @@ const CHANGED: usize = 6;
 
 /// The minimum of a service counts this many instances in the time in which one instance is examined.
 const COUNTED_PER_EXAMINED: usize = 5;
-
-/// The search for the first instance that serves, or that needs a scale, passes this many instances in that time.
-const SKIPPED_PER_EXAMINED: usize = 8;
 
 /// The instances on nodes that are counted, so that counting stays cheap. So many take the whole share of a team.
 const ON_NODES_MAX: usize = 16_384;
@@ -41,13 +41,6 @@ struct Count<'a> {
     services: BTreeMap<&'a ServiceKey, ServiceChanges<'a>>,
     /// The sizes of the services whose instances are counted for their minimum.
     with_minimum: BTreeMap<&'a ServiceKey, usize>,
-}
-
-/// The instances of a service that a command names, or that are on its nodes.
-struct ServiceChanges<'a> {
-    service: &'a Service,
-    instances: usize,
-    with_large_weights: usize,
 }
 
 // === impl State ===
@@ -139,28 +132,20 @@ impl<'a> Count<'a> {
         if key.namespace == NODES.namespace && key.service == NODES.service {
             self.nodes.extend([key.id.clone(), host_of(&key.id)]);
         }
-        self.add_service_of(key);
+        if let Some(changes) = self.changes_of(key) {
+            changes.add(&key.id);
+        }
     }
 
-    /// Notes the change of an instance. Returns whether its service has reserves or large weights.
-    fn add_service_of(&mut self, key: &InstanceKey) -> bool {
+    /// The changes of the service of an instance, if that service has reserves or large weights.
+    fn changes_of(&mut self, key: &InstanceKey) -> Option<&mut ServiceChanges<'a>> {
         let state = self.state;
         if !state.has_fallbacks() && state.traffic.oversized.is_empty() {
-            return false;
+            return None;
         }
         let service = state.catalog.service(&key.service_key());
-        let Some(service) = service.filter(|it| it.reserves() > 0 || state.traffic.coarsest(it.key()).is_some()) else {
-            return false;
-        };
-        let changes = self.services.entry(service.key()).or_insert(ServiceChanges {
-            service,
-            instances: 0,
-            with_large_weights: 0,
-        });
-        let has_large_weight = service.get(&key.id).is_some_and(|it| needed_scale(it) != Scale::Fine);
-        changes.instances += 1;
-        changes.with_large_weights += usize::from(has_large_weight);
-        true
+        let service = service.filter(|it| it.reserves() > 0 || state.traffic.coarsest(it.key()).is_some())?;
+        Some((self.services.entry(service.key())).or_insert_with(|| ServiceChanges::new(state, service)))
     }
 
     fn total(mut self) -> FanOut {
@@ -171,65 +156,15 @@ impl<'a> Count<'a> {
         for key in on_nodes.take(ON_NODES_MAX) {
             total += CHANGED;
             let service = Some((&key.namespace, &key.service));
-            if service != ordinary && !self.add_service_of(key) {
-                ordinary = service;
+            if service != ordinary {
+                match self.changes_of(key) {
+                    Some(changes) => changes.add_on_node(&key.id),
+                    None => ordinary = service,
+                }
             }
         }
-        total += self.services.values().map(|it| it.fan_out(state)).sum::<usize>();
+        total += self.services.values().map(ServiceChanges::fan_out).sum::<usize>();
         total += self.with_minimum.values().sum::<usize>() / COUNTED_PER_EXAMINED;
         FanOut(u32::try_from(total).unwrap_or(u32::MAX))
-    }
-}
-
-// === impl ServiceChanges ===
-
-impl ServiceChanges<'_> {
-    /// Small while enough other instances serve, so that neither a mass failure nor the start of a fleet is slowed down.
-    fn fan_out(&self, state: &State) -> usize {
-        let (service, key) = (self.service, self.service.key());
-        // The numbers of serving instances do not include the effects of overrides.
-        let has_overrides = !state.overrides.of_service(key).is_empty();
-        let may_fail_over = service.reserves() > 0 && !self.leaves_enough_serving(state, has_overrides);
-        let coarsest = state.traffic.coarsest(key);
-        if coarsest.is_some() && (may_fail_over || self.may_refine_scale(state)) {
-            service.len() + CHANGED * service.len()
-        } else if may_fail_over {
-            // A failover changes standby copies and lapsed instances.
-            service.len() + CHANGED * (service.len() - service.serving())
-        } else if has_overrides {
-            service.len() / SKIPPED_PER_EXAMINED
-        } else {
-            coarsest.map_or(0, |(_, count)| service.len() - service.serving_among(count)) / SKIPPED_PER_EXAMINED
-        }
-    }
-
-    /// Whether the local instances that the command does not change rule out a failover.
-    fn leaves_enough_serving(&self, state: &State, has_overrides: bool) -> bool {
-        let (service, key) = (self.service, self.service.key());
-        let required = usize::from(state.min_available(key).get()).max(1) + self.instances;
-        if service.serving() < required || !has_overrides {
-            return service.serving() >= required;
-        }
-        let states = state.effective_states_without_failover(key);
-        let mut serving = service.instances().filter(|it| {
-            let is_local_and_live = !it.is_standby() && it.lapse().is_none();
-            is_local_and_live && it.main_endpoint().is_some() && states.effective_state(it).gets_traffic(it)
-        });
-        serving.nth(required - 1).is_some()
-    }
-
-    /// Whether the command can take out all instances that need the current scale.
-    ///
-    /// A change to a coarser scale is not counted, like the first standby copy of a service. Repeating such a change takes
-    /// a command that reverses it, and that command is counted.
-    fn may_refine_scale(&self, state: &State) -> bool {
-        let scale = state.traffic.scale_of(self.service.key());
-        if scale == Scale::Fine || self.with_large_weights == 0 {
-            return false;
-        }
-        let states = state.effective_states(self.service.key());
-        let mut needing =
-            (self.service.instances()).filter(|it| needed_scale(it) == scale && has_own_weight_in_effect(&states, it));
-        needing.nth(self.with_large_weights).is_none()
     }
 }

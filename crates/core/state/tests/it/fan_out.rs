@@ -54,14 +54,14 @@ fn exceeded(actual: u32) -> Outcome {
 fn ordinary_writes_have_no_fan_out() {
     let node = with_service();
     assert_eq!(fan_out(&node, &deregister("10", None)), 0);
-    assert_eq!(fan_out(&node, &register_in_consul("a:0", 10_000)), 0);
+    assert_eq!(fan_out(&node, &register_in_consul("a:0", 1_000)), 0);
     assert_eq!(node.state.fan_out(&grant("any", 1)), None);
 }
 
 #[test]
 fn instance_with_a_large_weight_counts_the_change_of_its_whole_service_once() {
     let mut node = with_service();
-    node.apply(&register_in_consul("a:0", 10_000));
+    node.apply(&register_in_consul("a:0", 1_000));
     let (large, small) = (drain("a:0", 500), drain("a:1", 500));
     assert_eq!((fan_out(&node, &large), fan_out(&node, &small)), (700, 12));
     assert_eq!(fan_out(&node, &batch(None, vec![small.clone(), large.clone()])), 700);
@@ -75,7 +75,7 @@ fn node_counts_its_instances_and_their_services() {
     for name in ["a", "A"] {
         assert_eq!(fan_out(&node, &set_node(name, Verdict::Critical)), 60);
     }
-    node.apply(&register_in_consul("a:0", 10_000));
+    node.apply(&register_in_consul("a:0", 1_000));
     assert_eq!(fan_out(&node, &set_node("a", Verdict::Critical)), 60 + 700);
     assert_eq!(fan_out(&node, &set_node("b", Verdict::Critical)), 0);
 }
@@ -84,7 +84,7 @@ fn node_counts_its_instances_and_their_services() {
 fn large_weights_count_only_if_the_command_can_take_the_last_of_them_out() {
     let mut node = Node::at_level(FeatureLevel::TRAFFIC);
     for id in 0..100 {
-        node.apply(&register_in_consul(&format!("a:{id}"), 10_000));
+        node.apply(&register_in_consul(&format!("a:{id}"), 1_000));
     }
     node.apply(&set_node("a", Verdict::Passing));
     let drains = |ids: Range<u32>| batch(None, ids.map(|id| drain(&format!("a:{id}"), 500)).collect());
@@ -113,7 +113,43 @@ fn standby_copies_count_only_near_a_failover() {
     ];
     assert_eq!(commands.each_ref().map(|it| fan_out(&node, it)), [0; 3]);
     node.apply(&drain("other", 500));
-    assert_eq!(commands.each_ref().map(|it| fan_out(&node, it)), [4 + 6 * 3; 3]);
+    assert_eq!(
+        commands.each_ref().map(|it| fan_out(&node, it)),
+        [4 + 6 * 3, 4 + 6 * 3, 0]
+    );
+    node.apply(&drain("leased", 500));
+    assert_eq!(commands.each_ref().map(|it| fan_out(&node, it)), [4 + 6 * 4; 3]);
+}
+
+#[test]
+fn node_counts_a_failover_only_for_instances_that_depend_on_the_node() {
+    let mut node = Node::at_level(FeatureLevel::TRAFFIC);
+    node.apply(&copies::write("east", true, &[("east.1", 80)]));
+    node.apply(&register_in_consul("a:0", 1));
+    for verdict in [Verdict::Passing, Verdict::Critical] {
+        let mut node = Node {
+            state: node.state.clone(),
+        };
+        node.apply(&set_node("a", verdict));
+        assert!(fan_out(&node, &set_node("a", Verdict::Warning)) > 6, "{verdict:?}");
+        node.apply(&drain("a:0", 500));
+        assert_eq!(fan_out(&node, &set_node("a", Verdict::Warning)), 6, "{verdict:?}");
+    }
+}
+
+#[test]
+fn minimum_brings_no_failover_to_standby_copies_near() {
+    let mut node = with_service();
+    node.apply(&copies::write("east", true, &[("east.1", 80)]));
+    node.apply(&set_minimum("web", 100));
+    assert_eq!(fan_out(&node, &deregister("10", None)), 0);
+}
+
+#[test]
+fn return_from_the_coarsest_scale_counts_for_each_step_to_that_scale() {
+    let mut node = with_service();
+    node.apply(&register_in_consul("a:0", u16::MAX));
+    assert_eq!(fan_out(&node, &drain("a:0", 500)), 8 * 700);
 }
 
 #[test]
@@ -148,7 +184,7 @@ fn minimum_counts_its_service_for_drains() {
 fn command_above_its_limit_has_no_effect() {
     let (mut node, command) = (with_service(), deregister("a:0", None));
     let admitted = fan_out(&node, &command);
-    node.apply(&register_in_consul("a:0", 10_000));
+    node.apply(&register_in_consul("a:0", 1_000));
     let before = node.state.hash();
     for max in [admitted, 699] {
         assert_eq!(apply_up_to(&mut node, &command, max), exceeded(700));
