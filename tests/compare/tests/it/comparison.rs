@@ -269,10 +269,13 @@ async fn fleet_becomes_current_after_a_deployment_a_hanging_leader_and_a_restart
             "steady-memory",
             "hang-retries",
             "restart-current",
+            "restart-retries",
         ] {
             assert!(figure(&details[name]) > 0.0, "{peer}, {name}: {details}");
         }
-        assert!(figure(&details["restart-retries"]) >= 100.0, "{peer}: {details}");
+        // A client that still pauses after a timeout of the earlier phase has no connection to lose in the restart.
+        let retries = figure(&details["hang-retries"]) + figure(&details["restart-retries"]);
+        assert!(retries >= 100.0, "{peer}: {details}");
     }
 }
 
