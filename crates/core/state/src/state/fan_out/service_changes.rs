@@ -51,8 +51,8 @@ impl<'a> ServiceChanges<'a> {
         }
     }
 
-    /// Adds an instance on a node of the command, unless it is unavailable whatever its node does. Otherwise, the failed
-    /// service of one team would slow down the reports of all nodes that it shares with other teams.
+    /// Adds an instance on a node that the command changes. Skips an instance that is unavailable even on a healthy node,
+    /// so that the failed service of one team does not slow down the reports of shared nodes.
     pub(super) fn add_on_node(&mut self, id: &InstanceId) {
         let Some(instance) = self.service.get(id) else { return };
         let depends_on_node = if instance.traffic().impairment == Some(Impairment::NodeFails) {
