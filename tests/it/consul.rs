@@ -2,7 +2,6 @@
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-mod backlog;
 mod blocking;
 mod checks;
 pub(crate) mod comparison;
@@ -11,6 +10,7 @@ mod entries;
 mod hosts;
 mod keys;
 mod large;
+mod large_changes;
 pub(crate) mod lists;
 mod malformed;
 mod observer;

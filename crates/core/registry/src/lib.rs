@@ -56,10 +56,12 @@ pub use batch::{BatchOutcomes, Done};
 pub use catalog::{
     available::{AvailableInstances, ServiceState, ServiceVersion},
     follower::{CatalogChange, CatalogFollower},
+    indexed_services::{ChangedService, IndexedServices},
     mirrors::OriginStatus,
     names::InstancesVersion,
     readable::ReadableCatalog,
     search::{FoundInstances, NamespacePage},
+    service_changes::ServiceChanges,
     service_metrics::{ServiceMetrics, ServiceMetricsPage},
 };
 pub use error::Error;
@@ -88,7 +90,9 @@ pub use quorate_consensus::{
 };
 pub use quorate_state::Sender;
 pub use quorate_tls::TlsMode;
-pub use quorate_watch::{Awaited, Dismissal, ProxyClient, ProxySession, ProxyStatus, Waiter, WrittenScope, lower_case};
+pub use quorate_watch::{
+    Awaited, Batch as ChangeBatch, Dismissal, ProxyClient, ProxySession, ProxyStatus, Waiter, WrittenScope, lower_case,
+};
 pub use quotas::{ReadableUsage, TokenCount, UsageReport};
 pub use registry::{Parts, Registry};
 pub use shares::{Admission, CallerLimit, FairQueue, LimitReached, LimitReports, Share, Shares};

@@ -4,11 +4,12 @@
 
 mod changes;
 mod deadlines;
+mod instances;
 mod table;
 mod topics;
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -18,11 +19,14 @@ use quorate_consul_mapping::{
     names,
 };
 use quorate_model::{Clock, InstanceKey, OriginName, ResolvedInstance, Revision, ServiceKey};
-use quorate_registry::{CatalogChange, CatalogFollower, Error, ReadableCatalog, Registry};
+use quorate_registry::{
+    CatalogChange, CatalogFollower, ChangeBatch, Error, IndexedServices, ReadableCatalog, Registry, ServiceChanges,
+};
 
 use super::mapping::{checks, view::is_listed};
 use changes::Changes;
 use deadlines::Deadlines;
+use instances::Instances;
 use table::Presence;
 use topics::Topics;
 
@@ -31,11 +35,8 @@ pub(crate) use table::Table;
 pub(crate) use topics::Topic;
 
 /// The changes that are applied one by one without a pause: about 100 ms, in which the thread renews no lease. A rebuild
-/// wakes all blocking queries, so it replaces only a longer backlog, such as that of a large node that fails repeatedly.
+/// outdates all cached lists, so it replaces only a longer backlog, such as that of a large node that fails repeatedly.
 const BACKLOG_MAX: usize = 16_384;
-
-/// The unchanged instances that a rebuild passes in the time of one change.
-const INSTANCES_PER_CHANGE: usize = 4;
 
 /// The index of a member.
 #[derive(Debug)]
@@ -67,8 +68,8 @@ pub(crate) struct Entries {
     pub(crate) topics: Topics,
     pub(crate) changes: Changes,
     pub(crate) deadlines: Deadlines,
-    /// The instances as the tables contain them.
-    instances: HashMap<InstanceKey, ResolvedInstance>,
+    instances: Instances,
+    indexed: IndexedServices,
     /// The revision of the state from which the tables were built.
     built_at: Revision,
 }
@@ -107,7 +108,10 @@ impl Index {
     pub(crate) async fn wait_for_change(&self, topic: &Topic, after: Revision) {
         // Declared first, so that it is dropped after the receiver.
         let _subscription = Subscription { index: self, topic };
-        let mut changes = self.entries().topics.subscribe(topic);
+        let is_ahead = after > self.follower.processed();
+        let Some(mut changes) = self.entries().topics.subscribe(topic, after, is_ahead) else {
+            return;
+        };
         let is_open = changes.wait_for(|last| *last > after).await.is_ok();
         debug_assert!(is_open, "a channel with receivers is not released");
     }
@@ -122,8 +126,8 @@ impl Index {
                 CatalogChange::Batches(pulled) => batches.extend(pulled),
             }
         }
-        let backlog: usize = batches.iter().map(|batch| batch.items.len()).sum();
-        if backlog > BACKLOG_MAX.max(entries.instances.len() / INSTANCES_PER_CHANGE) {
+        let services = batches.iter().flat_map(|batch| ServiceChanges::of(batch));
+        if services.flat_map(|it| it.single()).nth(BACKLOG_MAX).is_some() {
             replaced = Some(self.follower.catalog());
             let items = batches.iter().flat_map(|batch| batch.items.iter());
             for after in items.filter_map(|item| item.instance()?.after.as_ref()) {
@@ -138,9 +142,7 @@ impl Index {
         // Nodes and services arrive separately, and a node affects the services that it has at that revision.
         batches.sort_by_key(|batch| batch.revision);
         for batch in &batches {
-            for change in batch.items.iter().filter_map(|item| item.instance()) {
-                entries.apply(change.before.as_ref(), change.after.as_ref(), batch.revision, now);
-            }
+            entries.apply_batch(batch, now);
         }
         entries
     }
@@ -149,35 +151,69 @@ impl Index {
 // === impl Entries ===
 
 impl Entries {
-    /// Continues with a state whose individual changes are not available. One small entry can cause that, such as the
-    /// override of a large service, so unchanged instances are not parsed again.
+    /// Continues with a state whose individual changes are not available. One small entry of any team can cause that,
+    /// such as the override of a large service. So unchanged services are skipped, and their queries keep waiting.
     fn rebuild(&mut self, catalog: &ReadableCatalog, now: Duration) {
         (self.changes, self.built_at) = (Changes::after(catalog.revision()), catalog.revision());
-        self.topics.record_all(self.built_at);
-        let mut count = 0;
-        for service in catalog.services(&SERVICES).chain(catalog.services(&NODES)) {
-            for instance in catalog.instances(service) {
-                self.put(&instance, self.built_at, now);
-                count += 1;
+        let services = self.indexed.advance(catalog, &[&SERVICES, &NODES]);
+        let removed = self.instances.of_removed_services(|key| self.indexed.contains(key));
+        let mut changed: BTreeSet<_> = removed.iter().map(InstanceKey::service_key).collect();
+        for key in &removed {
+            self.remove(key, self.built_at);
+        }
+        for service in &services {
+            changed.insert(service.key().clone());
+            for change in self.instances.changes(service) {
+                self.replace(change.before.as_ref(), change.after.as_ref(), self.built_at, now);
             }
         }
-        if self.instances.len() > count {
-            let removed = self.instances.keys().filter(|key| catalog.instance(key).is_none());
-            let removed: Vec<_> = removed.cloned().collect();
-            for key in &removed {
-                self.remove(key, self.built_at);
+        if changed.contains(&attributes::records()) {
+            return self.topics.record_all(self.built_at);
+        }
+        let names = changed.iter().filter(|key| key.namespace == *SERVICES);
+        let names = names.map(|key| names::decode(key.service.as_str()).to_ascii_lowercase());
+        self.topics.record_gap(self.built_at, &names.collect());
+    }
+
+    /// Applies the changes of one entry.
+    fn apply_batch(&mut self, batch: &ChangeBatch, now: Duration) {
+        for changes in ServiceChanges::of(batch) {
+            self.indexed.forget(changes.service());
+            // The record of a node affects other services.
+            if changes.is_of_whole_service() && changes.service().namespace == *SERVICES {
+                self.apply_to_service(&changes, batch.revision, now);
+                continue;
+            }
+            for change in changes.all() {
+                self.apply(change.before.as_ref(), change.after.as_ref(), batch.revision, now);
             }
         }
     }
 
+    /// Applies the change of a whole service, and parses only the instances whose rows or deadlines can change.
+    fn apply_to_service(&mut self, changes: &ServiceChanges<'_>, revision: Revision, now: Duration) {
+        for change in changes.single() {
+            self.replace(change.before.as_ref(), change.after.as_ref(), revision, now);
+        }
+        self.changes = Changes::after(revision);
+        let name = names::decode(changes.service().service.as_str());
+        let own = [Topic::service(&name), Topic::health(&name)];
+        for topic in own.into_iter().chain([Topic::Nodes, Topic::Registrations, Topic::All]) {
+            self.topics.record(topic.clone(), revision);
+            self.topics.record(Topic::OfOrigins(topic.into()), revision);
+        }
+        self.topics.record_each_node(revision);
+    }
+
     /// Updates the rows and the deadlines of an instance, as far as it has changed.
     fn put(&mut self, instance: &ResolvedInstance, revision: Revision, now: Duration) {
-        let known = self.instances.get(instance.key());
-        if known.is_some_and(|it| Arc::ptr_eq(&it.instance, &instance.instance) && it.liveness() == instance.liveness())
-        {
+        let before = self.instances.insert(instance.clone());
+        let is_same = |it: &ResolvedInstance| {
+            Arc::ptr_eq(&it.instance, &instance.instance) && it.liveness() == instance.liveness()
+        };
+        if before.as_ref().is_some_and(is_same) {
             return;
         }
-        let before = self.instances.insert(instance.key().clone(), instance.clone());
         if before.as_ref().is_none_or(|before| before.spec() != instance.spec()) {
             if let Some(before) = &before {
                 self.set_rows(before, Presence::RemovedAt(revision));

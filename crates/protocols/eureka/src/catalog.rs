@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use imbl::OrdMap;
-use quorate_model::{Instance, InstanceKey, Liveness, ReadableServices, ResolvedInstance, Revision};
+use quorate_model::{Instance, InstanceKey, Liveness, ReadableServices, ResolvedInstance, Revision, ServiceKey};
 
 use crate::{
     history::{Action, History},
@@ -34,6 +34,8 @@ pub(crate) struct Catalog {
     /// The services `Shop` and `shop` are one application, so several instances can have one name. They are sorted by
     /// their keys.
     entries: OrdMap<Name, Vec<Arc<Entry>>>,
+    /// The number of entries of each service.
+    pub(crate) services: OrdMap<ServiceKey, usize>,
     pub(crate) history: History,
     /// The revision of the last change in the namespace.
     pub(crate) revision: Revision,
@@ -102,6 +104,7 @@ impl Catalog {
             Err(index) => {
                 namesakes.reserve_exact(1);
                 namesakes.insert(index, Arc::clone(&entry));
+                *self.services.entry(entry.key().service_key()).or_default() += 1;
                 Action::Added
             }
         };
@@ -120,6 +123,9 @@ impl Catalog {
         if namesakes.is_empty() {
             self.entries.remove(name);
         }
+        if let Some((service, count @ 2..)) = self.services.remove_with_key(&key.service_key()) {
+            self.services.insert(service, count - 1);
+        }
         self.record(removed, Action::Deleted, changed_at);
     }
 
@@ -135,9 +141,17 @@ impl Catalog {
         self.version += u64::from(self.history.expire(now));
     }
 
-    /// All instances, regardless of permissions and namesakes.
-    pub(crate) fn all(&self) -> impl Iterator<Item = &Entry> {
-        self.entries.values().flatten().map(Arc::as_ref)
+    /// The instances of a service, regardless of permissions and namesakes.
+    pub(crate) fn of_service<'a>(&'a self, key: &'a ServiceKey) -> impl Iterator<Item = &'a Entry> {
+        let namesakes = self.namesakes_in(&names::app_of(&key.service)).flatten();
+        namesakes.filter(|it| it.key().service == key.service).map(Arc::as_ref)
+    }
+
+    fn namesakes_in<'a>(&'a self, app: &str) -> impl Iterator<Item = &'a [Arc<Entry>]> + use<'a> {
+        let first = Name::new(app, "");
+        let entries = self.entries.range(first.clone()..);
+        let entries = entries.take_while(move |(name, _)| name.app == first.app);
+        entries.map(|(_, namesakes)| namesakes.as_slice())
     }
 
     /// The instances that a caller sees, in the order of their names.
@@ -153,10 +167,8 @@ impl Catalog {
         app: &str,
         readable: &'a ReadableServices,
     ) -> impl Iterator<Item = &'a Entry> + use<'a> {
-        let first = Name::new(app, "");
-        let entries = self.entries.range(first.clone()..);
-        let entries = entries.take_while(move |(name, _)| name.app == first.app);
-        entries.filter_map(|(_, namesakes)| select(namesakes, readable))
+        self.namesakes_in(app)
+            .filter_map(|namesakes| select(namesakes, readable))
     }
 
     /// The instance that a caller sees under a name.

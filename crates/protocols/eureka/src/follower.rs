@@ -1,10 +1,13 @@
 //! Applies the changes of this member's state to the catalog, in a task that also hands out its states.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use quorate_gateway::Reason;
-use quorate_model::{Clock, InstanceChange, NamespaceName, Revision};
-use quorate_registry::{CatalogChange, CatalogFollower, Error, ReadableCatalog, Registry, TaskPolicy};
+use quorate_model::{Clock, InstanceChange, NamespaceName, ReadableServices, Revision, ServiceKey};
+use quorate_registry::{
+    CatalogChange, CatalogFollower, ChangeBatch, Error, IndexedServices, ReadableCatalog, Registry, ServiceChanges,
+    TaskPolicy,
+};
 use tokio::{
     sync::{mpsc, oneshot},
     task::coop::consume_budget,
@@ -13,74 +16,193 @@ use tokio::{
 use crate::{
     catalog::{Catalog, Name},
     history::{Gaps, RETENTION},
+    outdated::{Outdated, Shown, Wait},
     refusal::Refusal,
 };
 
-/// The requests that get the same state. Further ones wait for the next one.
-const WAITING_MAX: usize = 1_024;
+/// The requests that begin their wait at a time. The gateway limits the number of all requests.
+const ARRIVING_MAX: usize = 1_024;
+
+/// Changes and requests get their next turn when outdated services with so many instances have been compared: about 4 ms.
+const COMPARED_PER_TURN: usize = 1_024;
 
 /// The entries up to this revision form a cluster, and cannot both register and remove an instance.
 const FORMATION_REVISION_MAX: u64 = 3;
+
+type Request = (Shown, oneshot::Sender<Catalog>);
 
 /// The source of states of the catalog.
 #[derive(Debug)]
 pub(crate) struct Follower {
     changes: Arc<CatalogFollower>,
-    requests: mpsc::Sender<oneshot::Sender<Catalog>>,
+    requests: mpsc::Sender<Request>,
 }
+
+/// The state of the task. It yields during long changes, so that renewals do not wait for it.
+struct Following {
+    changes: Arc<CatalogFollower>,
+    clock: Arc<dyn Clock>,
+    catalog: Catalog,
+    indexed: IndexedServices,
+    outdated: Outdated,
+}
+
+// === impl Follower ===
 
 impl Follower {
     pub(crate) fn start(registry: &Registry) -> Result<Self, Error> {
         let changes = Arc::new(registry.follow([NamespaceName::default()])?);
-        let (requests, received) = mpsc::channel(WAITING_MAX);
-        let following = follow(Arc::clone(&changes), received, Arc::clone(registry.clock()));
-        (registry.tasks()).spawn("eureka-catalog", TaskPolicy::Essential, following);
+        let (requests, received) = mpsc::channel(ARRIVING_MAX);
+        let following = Following {
+            changes: Arc::clone(&changes),
+            clock: Arc::clone(registry.clock()),
+            catalog: Catalog::default(),
+            indexed: IndexedServices::default(),
+            outdated: Outdated::default(),
+        };
+        (registry.tasks()).spawn("eureka-catalog", TaskPolicy::Essential, following.run(received));
         Ok(Self { changes, requests })
     }
 
-    /// The current state, which contains a revision that this member has applied.
-    pub(crate) async fn catalog(&self, revision: Revision) -> Result<Catalog, Refusal> {
+    /// The current state, in which the `shown` services contain a revision that this member has applied.
+    pub(crate) async fn catalog(&self, revision: Revision, shown: Shown) -> Result<Catalog, Refusal> {
         self.changes.wait_processed(revision).await;
         let (sender, catalog) = oneshot::channel();
-        let _has_stopped = self.requests.send(sender).await;
+        let _has_stopped = self.requests.send((shown, sender)).await;
         let stopping = |_| Refusal::new(Reason::Stopping, "this member is shutting down: use another member");
         catalog.await.map_err(stopping)
     }
+
+    /// The same without a wait for any outdated service.
+    pub(crate) async fn latest(&self, revision: Revision) -> Result<Catalog, Refusal> {
+        let readable = ReadableServices::matching([]);
+        self.catalog(revision, Shown { readable, app: None }).await
+    }
 }
 
-/// Never returns. It yields during long changes, so that renewals do not wait for it.
-async fn follow(
-    changes: Arc<CatalogFollower>,
-    mut requests: mpsc::Receiver<oneshot::Sender<Catalog>>,
-    clock: Arc<dyn Clock>,
-) {
-    let (mut catalog, mut waiting) = (Catalog::default(), Vec::new());
-    loop {
+// === impl Following ===
+
+impl Following {
+    /// Never returns.
+    async fn run(mut self, mut requests: mpsc::Receiver<Request>) {
+        let (mut arrived, mut waiting) = (Vec::new(), Vec::new());
+        loop {
+            self.pull().await;
+            let begin = |(shown, sender): Request| (self.outdated.begin_wait(shown), sender);
+            waiting.extend(arrived.drain(..).map(begin));
+            self.catalog.expire(self.clock.now());
+            waiting = self.respond(waiting).await;
+            if self.outdated.is_empty() {
+                tokio::select! {
+                    () = self.changes.wait() => {}
+                    1.. = requests.recv_many(&mut arrived, ARRIVING_MAX) => {}
+                }
+            } else {
+                self.compare_outdated().await;
+                arrived.extend(std::iter::from_fn(|| requests.try_recv().ok()).take(ARRIVING_MAX));
+            }
+        }
+    }
+
+    /// Returns the requests that still wait.
+    async fn respond(&self, requests: Vec<(Wait, oneshot::Sender<Catalog>)>) -> Vec<(Wait, oneshot::Sender<Catalog>)> {
+        let mut waiting = Vec::new();
+        for (mut wait, sender) in requests.into_iter().filter(|(_, sender)| !sender.is_closed()) {
+            if self.outdated.delays(&mut wait) {
+                waiting.push((wait, sender));
+            } else {
+                let _client_has_left = sender.send(self.catalog.clone());
+            }
+            consume_budget().await;
+        }
+        waiting
+    }
+
+    async fn pull(&mut self) {
         // Pulled at once, so that further changes cannot delay the waiting requests.
-        let pulled: Vec<_> = std::iter::from_fn(|| changes.pull()).collect();
+        let pulled: Vec<_> = std::iter::from_fn(|| self.changes.pull()).collect();
         for change in pulled {
             match change {
-                CatalogChange::Replaced(state) => replace(&mut catalog, &state, &*clock).await,
+                CatalogChange::Replaced(state) => self.replace(&state),
                 CatalogChange::Batches(batches) => {
-                    let applied = catalog.revision;
+                    let applied = self.catalog.revision;
                     for batch in batches.iter().filter(|batch| batch.revision > applied) {
-                        for change in batch.items.iter().filter_map(|item| item.instance()) {
-                            apply(&mut catalog, change, clock.now());
-                            consume_budget().await;
-                        }
-                        catalog.revision = batch.revision;
+                        self.apply_batch(batch).await;
                     }
                 }
             }
         }
-        catalog.expire(clock.now());
-        for request in waiting.drain(..) {
-            let _client_has_left = oneshot::Sender::send(request, catalog.clone());
+    }
+
+    /// Registrations and removals are applied in their order, so that deltas contain all of them.
+    async fn apply_batch(&mut self, batch: &ChangeBatch) {
+        for changes in ServiceChanges::of(batch) {
+            self.indexed.forget(changes.service());
+            if changes.is_of_whole_service() {
+                let len = self.catalog.services.get(changes.service()).copied();
+                let service = (changes.service().clone(), len.unwrap_or(0).max(changes.all().count()));
+                self.outdated.add([service].into(), false);
+            }
+            for change in changes.single() {
+                apply(&mut self.catalog, change, self.clock.now());
+                consume_budget().await;
+            }
         }
-        tokio::select! {
-            () = changes.wait() => {}
-            1.. = requests.recv_many(&mut waiting, WAITING_MAX) => {}
+        self.catalog.revision = batch.revision;
+    }
+
+    /// Continues with a state whose individual changes are not available, such as a snapshot.
+    fn replace(&mut self, state: &ReadableCatalog) {
+        let (catalog, now) = (&mut self.catalog, self.clock.now());
+        let changed = self.indexed.advance(state, &[&NamespaceName::default()]);
+        let changed = changed.iter().map(|it| (it.key().clone(), it.instances().len()));
+        let removed = catalog.services.iter().filter(|(key, _)| !self.indexed.contains(key));
+        let services: BTreeMap<_, _> = changed.chain(removed.map(|(key, len)| (key.clone(), *len))).collect();
+        self.outdated.add(services, catalog.services.is_empty());
+        if catalog.revision != state.revision() && state.revision().get() > FORMATION_REVISION_MAX {
+            catalog.history.gaps = Gaps {
+                change: Some(now),
+                removal: Some(now),
+                application: Some(now),
+                replacement: Some(now),
+            };
         }
+        catalog.revision = state.revision();
+    }
+
+    /// The current state may contain changes that have not been pulled yet. Applying them again has the same result.
+    async fn compare_outdated(&mut self) {
+        let (state, mut compared) = (self.changes.catalog(), 0);
+        while compared < COMPARED_PER_TURN
+            && let Some((key, is_first_state)) = self.outdated.pop()
+        {
+            compared += self.compare(&state, &key, is_first_state).await.max(1);
+        }
+    }
+
+    /// Applies the differences of a service as changes, and returns the number of examined instances.
+    ///
+    /// The first state has no predecessor, so its recent registrations count. A client that lacks none of these and still
+    /// has a removed instance computes another hash.
+    async fn compare(&mut self, state: &ReadableCatalog, key: &ServiceKey, is_first_state: bool) -> usize {
+        let (previous, now, now_ms) = (self.catalog.clone(), self.clock.now(), self.clock.wall_ms());
+        let (service, mut examined) = (self.indexed.advance_service(state, key), 0);
+        for entry in previous.of_service(key) {
+            let current = service.as_ref().and_then(|it| it.get(&entry.key().id));
+            if current.is_none_or(|it| !Arc::ptr_eq(it, &entry.instance.instance) && Name::of(it) != entry.name) {
+                self.catalog.remove(&entry.name, entry.key(), Some(now));
+                examined += 1;
+            }
+            consume_budget().await;
+        }
+        drop(previous);
+        let Some(service) = service else { return examined };
+        for instance in service.instances().map(|it| service.resolve(it)) {
+            let age = Duration::from_millis(now_ms.saturating_sub(instance.registered_at_ms()));
+            (self.catalog).put(instance, (!is_first_state || age < RETENTION).then_some(now));
+            consume_budget().await;
+        }
+        examined + service.instances().len()
     }
 }
 
@@ -99,38 +221,4 @@ pub(crate) fn apply(catalog: &mut Catalog, change: &InstanceChange, now: Duratio
     if let Some(after) = &change.after {
         catalog.put(after.clone(), Some(now));
     }
-}
-
-/// Continues with a state whose individual changes are not available, such as a snapshot. Its differences are changes.
-///
-/// The first state has no predecessor, so its recent registrations count. A client that lacks none of these and still has
-/// a removed instance computes another hash.
-async fn replace(catalog: &mut Catalog, state: &ReadableCatalog, clock: &dyn Clock) {
-    let (previous, now, now_ms) = (catalog.clone(), clock.now(), clock.wall_ms());
-    let is_first = previous.all().next().is_none();
-    for entry in previous.all() {
-        let current = state.instance(entry.key());
-        if current.is_none_or(|current| Name::of(&current.instance) != entry.name) {
-            catalog.remove(&entry.name, entry.key(), Some(now));
-        }
-        consume_budget().await;
-    }
-    let namespace = NamespaceName::default();
-    let services: Vec<_> = state.services(&namespace).collect();
-    for service in services {
-        for instance in state.instances(service) {
-            let age = Duration::from_millis(now_ms.saturating_sub(instance.registered_at_ms()));
-            catalog.put(instance, (!is_first || age < RETENTION).then_some(now));
-            consume_budget().await;
-        }
-    }
-    if catalog.revision != state.revision() && state.revision().get() > FORMATION_REVISION_MAX {
-        catalog.history.gaps = Gaps {
-            change: Some(now),
-            removal: Some(now),
-            application: Some(now),
-            replacement: Some(now),
-        };
-    }
-    catalog.revision = state.revision();
 }

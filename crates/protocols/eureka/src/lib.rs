@@ -18,6 +18,7 @@ mod history;
 mod listing;
 mod metadata;
 mod names;
+mod outdated;
 mod reads;
 mod refusal;
 mod registration;

@@ -11,6 +11,7 @@ use crate::{
     fields,
     history::Action,
     names,
+    outdated::Shown,
     refusal::Refusal,
     repairs::Repair,
     writer::{Encoding, Format, Writer},
@@ -45,6 +46,18 @@ pub(crate) struct Query {
     pub(crate) subject: Subject,
     pub(crate) readable: ReadableServices,
     pub(crate) encoding: Encoding,
+}
+
+impl Query {
+    /// The services that the response can contain.
+    pub(crate) fn shown(&self) -> Shown {
+        let app = match &self.subject {
+            Subject::Application(app) => Some(app.clone()),
+            Subject::Applications | Subject::Delta(_) | Subject::Vip { .. } | Subject::InstanceById(_) => None,
+        };
+        let readable = self.readable.clone();
+        Shown { readable, app }
+    }
 }
 
 type Row<'a> = (&'a Entry, Action);

@@ -60,6 +60,11 @@ pub(crate) fn shown_service(name: &ServiceName) -> String {
     name.to_owned()
 }
 
+/// The application of a service, in upper case.
+pub(crate) fn app_of(service: &ServiceName) -> String {
+    in_upper_case(&shown_service(service))
+}
+
 /// A name as clients compare it. Some capitals, such as `İ`, have this form only after a change to lower case.
 pub(crate) fn in_upper_case(name: &str) -> String {
     name.to_lowercase().to_uppercase()

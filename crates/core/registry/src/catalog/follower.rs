@@ -62,6 +62,11 @@ impl CatalogFollower {
         self.consensus.hub().wait_processed(revision).await;
     }
 
+    /// The revision up to which [`CatalogFollower::pull`] returns all changes.
+    pub fn processed(&self) -> Revision {
+        self.consensus.hub().position().1
+    }
+
     /// The current state, which contains all changes that were pulled.
     pub fn catalog(&self) -> ReadableCatalog {
         ReadableCatalog::new(self.consensus.view(), Grants::Everything)

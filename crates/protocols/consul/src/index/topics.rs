@@ -1,6 +1,6 @@
 //! The last change of each topic, and the blocking queries that wait for the next one.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use quorate_model::Revision;
 use tokio::sync::watch;
@@ -34,11 +34,21 @@ pub(crate) enum Topic {
 pub(crate) struct Topics {
     /// Everything may have changed at this revision.
     base: Revision,
+    /// Each node may have changed at this revision.
+    base_of_nodes: Revision,
     changes: HashMap<Topic, Revision>,
     /// The topics with blocking queries, which the number of connections limits.
-    awaited: HashMap<Topic, watch::Sender<Revision>>,
+    awaited: HashMap<Topic, Queries>,
     /// How often a change has woken a query.
     wakeups: usize,
+}
+
+/// The blocking queries of a topic.
+#[derive(Debug)]
+struct Queries {
+    changed_at: watch::Sender<Revision>,
+    /// Whether a query has had an index that this member had not reached.
+    is_ahead: bool,
 }
 
 // === impl Topic ===
@@ -55,6 +65,14 @@ impl Topic {
     pub(crate) fn health(name: &str) -> Self {
         Self::Health(name.to_ascii_lowercase())
     }
+
+    fn without_origins(&self) -> &Self {
+        if let Self::OfOrigins(topic) = self { topic } else { self }
+    }
+
+    fn is_node(&self) -> bool {
+        matches!(self.without_origins(), Self::Node(_))
+    }
 }
 
 // === impl Topics ===
@@ -62,12 +80,17 @@ impl Topic {
 impl Topics {
     /// The revision of the topic's last change, or a later one.
     pub(crate) fn last_change(&self, topic: &Topic) -> Revision {
-        self.changes.get(topic).copied().unwrap_or_default().max(self.base)
+        let base = if topic.is_node() {
+            self.base.max(self.base_of_nodes)
+        } else {
+            self.base
+        };
+        self.changes.get(topic).copied().unwrap_or_default().max(base)
     }
 
     /// The number of blocking queries.
     pub(crate) fn waiting(&self) -> usize {
-        self.awaited.values().map(watch::Sender::receiver_count).sum()
+        self.awaited.values().map(|it| it.changed_at.receiver_count()).sum()
     }
 
     pub(crate) fn wakeups(&self) -> usize {
@@ -79,39 +102,74 @@ impl Topics {
         if revision <= self.last_change(&topic) {
             return;
         }
-        if let Some(sender) = self.awaited.get(&topic) {
-            sender.send_replace(revision);
-            self.wakeups += sender.receiver_count();
-        }
+        self.wakeups += self.awaited.get(&topic).map_or(0, |it| it.wake(revision));
         self.changes.insert(topic, revision);
         if self.changes.len() > TOPICS_MAX {
             self.record_all(revision);
         }
     }
 
-    /// Records a change of all topics.
-    pub(super) fn record_all(&mut self, revision: Revision) {
-        let changes = self.changes.drain().map(|(_, revision)| revision);
-        self.base = changes.fold(self.base.max(revision), Revision::max);
-        for sender in self.awaited.values() {
-            sender.send_replace(self.base);
-            self.wakeups += sender.receiver_count();
-        }
+    /// Records a change of the topics of all nodes.
+    pub(super) fn record_each_node(&mut self, revision: Revision) {
+        self.base_of_nodes = revision;
+        let awaited = self.awaited.iter().filter(|(topic, _)| topic.is_node());
+        self.wakeups += awaited.map(|(_, queries)| queries.wake(revision)).sum::<usize>();
     }
 
-    pub(super) fn subscribe(&mut self, topic: &Topic) -> watch::Receiver<Revision> {
-        let last = self.last_change(topic);
-        self.awaited
-            .entry(topic.clone())
-            .or_insert_with(|| watch::Sender::new(last))
-            .subscribe()
+    /// Records a change of all topics.
+    pub(super) fn record_all(&mut self, revision: Revision) {
+        self.raise_base(revision, |_, _| true);
+    }
+
+    /// Records unknown changes up to `revision`, after which only the services with the `changed` names in lower case
+    /// differ. A query that has waited for another service since before these changes still has the right response.
+    pub(super) fn record_gap(&mut self, revision: Revision, changed: &HashSet<String>) {
+        self.raise_base(revision, |topic, queries| {
+            let (Topic::Service(name) | Topic::Health(name)) = topic.without_origins() else {
+                return true;
+            };
+            queries.is_ahead || changed.contains(name)
+        });
+    }
+
+    fn raise_base(&mut self, revision: Revision, wakes: impl Fn(&Topic, &Queries) -> bool) {
+        let changes = self.changes.drain().map(|(_, revision)| revision);
+        self.base = changes.fold(self.base.max(revision), Revision::max);
+        let woken = self.awaited.iter().filter(|(topic, queries)| wakes(topic, queries));
+        self.wakeups += woken.map(|(_, queries)| queries.wake(self.base)).sum::<usize>();
+    }
+
+    /// Returns `None` if the topic may have changed after the revision `after` already.
+    pub(super) fn subscribe(
+        &mut self,
+        topic: &Topic,
+        after: Revision,
+        is_ahead: bool,
+    ) -> Option<watch::Receiver<Revision>> {
+        let last = Some(self.last_change(topic)).filter(|last| *last <= after)?;
+        let queries = self.awaited.entry(topic.clone()).or_insert_with(|| Queries {
+            changed_at: watch::Sender::new(last),
+            is_ahead,
+        });
+        queries.is_ahead |= is_ahead;
+        Some(queries.changed_at.subscribe())
     }
 
     /// Frees the channel of a topic if no query waits for it.
     pub(super) fn release(&mut self, topic: &Topic) {
-        if self.awaited.get(topic).is_some_and(watch::Sender::is_closed) {
+        if self.awaited.get(topic).is_some_and(|it| it.changed_at.is_closed()) {
             self.awaited.remove(topic);
         }
+    }
+}
+
+// === impl Queries ===
+
+impl Queries {
+    /// Returns the number of queries.
+    fn wake(&self, revision: Revision) -> usize {
+        self.changed_at.send_replace(revision);
+        self.changed_at.receiver_count()
     }
 }
 
@@ -122,12 +180,35 @@ mod tests {
     #[test]
     fn last_query_of_a_topic_frees_its_channel() {
         let mut topics = Topics::default();
-        let receivers = [topics.subscribe(&Topic::All), topics.subscribe(&Topic::All)];
+        let receivers = [(); 2].map(|()| topics.subscribe(&Topic::All, Revision::ZERO, false));
         for (receiver, channels) in receivers.into_iter().zip([1, 0]) {
             drop(receiver);
             topics.release(&Topic::All);
             assert_eq!(topics.awaited.len(), channels);
         }
+    }
+
+    #[test]
+    fn gap_wakes_only_queries_that_can_have_missed_a_change() {
+        let (mut topics, known) = (Topics::default(), Revision::new(5));
+        let queries = [
+            (Topic::health("Changed"), false),
+            (Topic::OfOrigins(Topic::service("changed").into()), false),
+            (Topic::Registrations, false),
+            (Topic::health("ahead"), true),
+            (Topic::health("other"), false),
+        ];
+        let queries = queries.map(|(topic, is_ahead)| topics.subscribe(&topic, known, is_ahead).unwrap());
+        topics.record_gap(Revision::new(9), &["changed".to_owned()].into());
+        assert_eq!(queries.each_ref().map(|it| it.borrow().get()), [9, 9, 9, 9, 0]);
+        // Its client may have seen a state within the gap.
+        assert!(
+            topics
+                .subscribe(&Topic::health("other"), Revision::new(7), false)
+                .is_none()
+        );
+        topics.record(Topic::health("other"), Revision::new(10));
+        assert_eq!(queries[4].borrow().get(), 10);
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! The report queue over a scripted consensus.
 
 use quorate_consensus::{Applied, ReadIndexError};
-use quorate_model::{CheckOutput, Generation, Verdict};
-use quorate_state::Outcome;
+use quorate_model::{CheckOutput, Endpoint, Generation, InstanceKey, InstanceSpec, Lifetime, SpecParts, Takeover};
+use quorate_state::{Mutation, Outcome};
 use tokio::{runtime::Handle, sync::mpsc::UnboundedReceiver};
 
 use super::*;
@@ -15,6 +15,7 @@ struct Rig {
     queue: ReportQueue<ScriptedConsensus>,
     script: ScriptedConsensus,
     requests: UnboundedReceiver<ReadIndexRequest>,
+    has_late_voter: watch::Sender<bool>,
     _tasks: Tasks,
 }
 
@@ -26,11 +27,13 @@ impl Rig {
         let tasks = Tasks::new(Handle::current());
         let clock: Arc<dyn Clock> = Arc::new(TokioClock::default());
         let reader = Reader::start(script.clone(), Arc::clone(&clock), Limits::default(), &tasks);
-        let queue = start(member(1), script.clone(), reader, clock, &tasks);
+        let (has_late_voter, late_voters) = watch::channel(false);
+        let queue = start(member(1), script.clone(), reader, clock, late_voters, &tasks);
         Self {
             queue,
             script,
             requests,
+            has_late_voter,
             _tasks: tasks,
         }
     }
@@ -53,11 +56,15 @@ impl Rig {
     }
 
     fn accept_proposals(&self, count: usize) {
+        self.accept_proposals_after(count, Duration::ZERO);
+    }
+
+    fn accept_proposals_after(&self, count: usize, apply_time: Duration) {
         let done = || {
             Ok(Applied {
                 revision: Revision::new(10),
                 outcome: Outcome::ChecksReported { count: 1 },
-                apply_time: Duration::ZERO,
+                apply_time,
             })
         };
         self.script.set_proposal_results((0..count).map(|_| done()));
@@ -66,7 +73,7 @@ impl Rig {
 
 fn transition(number: u64, assignment: u64) -> CheckTransition {
     CheckTransition {
-        key: quorate_model::InstanceKey {
+        key: InstanceKey {
             namespace: "default".parse().unwrap(),
             service: "web".parse().unwrap(),
             id: format!("i-{number}").parse().unwrap(),
@@ -146,6 +153,72 @@ async fn entry_is_limited_in_size_and_to_one_assignment() {
     assert_eq!(all.last(), Some(&(8, 1)));
     assert!(all.iter().all(|(_, count)| *count <= ITEMS_MAX), "{all:?}");
     assert!(rig.script.proposed().iter().all(|bytes| bytes.len() <= BYTES_MAX));
+}
+
+#[tokio::test(start_paused = true)]
+async fn entry_is_limited_in_the_instances_on_its_nodes() {
+    let mut rig = Rig::start();
+    rig.accept_proposals(2);
+    let node = InstanceKey {
+        namespace: "consul".parse().unwrap(),
+        service: "nodes".parse().unwrap(),
+        id: "10.0.0.1".parse().unwrap(),
+    };
+    let endpoint = Endpoint {
+        address: "10.0.0.1".parse().unwrap(),
+        port: "80".parse().unwrap(),
+        protocol: None,
+    };
+    let keys = (0..1_024).map(|number| transition(number, 7).key).chain([node.clone()]);
+    for (index, key) in (2..).zip(keys) {
+        let registration = Mutation::Register {
+            key,
+            spec: InstanceSpec::new(SpecParts::new(endpoint.clone().into())).unwrap(),
+            takeover: Takeover::Forbidden,
+            lifetime: Lifetime::Persistent,
+            registered_at_ms: 0,
+        };
+        rig.script.apply(index, &Command::Mutate(registration));
+    }
+    for number in 0..20 {
+        let key = node.clone();
+        rig.queue.report(CheckTransition {
+            key,
+            ..transition(number, 7)
+        });
+    }
+    rig.confirm(Ok(9)).await;
+    rig.confirm(Ok(9)).await;
+    let counts: Vec<_> = rig.proposed(2).await.iter().map(report_count).collect();
+    assert_eq!(counts, [(7, 16), (7, 4)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_costly_recoveries_wait_for_a_late_voter() {
+    for (verdict, apply_ms, is_late, expected_ms) in [
+        (Verdict::Passing, 25, true, 400),
+        (Verdict::Warning, 2_000, true, 800),
+        (Verdict::Passing, 25, false, 0),
+        (Verdict::Passing, 5, true, 0),
+        (Verdict::Critical, 25, true, 0),
+    ] {
+        let mut rig = Rig::start();
+        rig.has_late_voter.send_replace(is_late);
+        rig.accept_proposals_after(2, Duration::from_millis(apply_ms));
+        rig.queue.report(CheckTransition {
+            verdict,
+            ..transition(1, 7)
+        });
+        rig.confirm(Ok(9)).await;
+        let began = tokio::time::Instant::now();
+        rig.queue.report(transition(2, 7));
+        rig.confirm(Ok(9)).await;
+        assert_eq!(
+            began.elapsed().as_millis() / 100 * 100,
+            expected_ms,
+            "{verdict:?} {apply_ms} {is_late}"
+        );
+    }
 }
 
 #[tokio::test(start_paused = true)]

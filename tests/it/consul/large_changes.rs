@@ -1,0 +1,125 @@
+//! The indexes of the APIs of Consul and Eureka after entries with more changes than they apply one by one.
+
+use futures::future::join_all;
+use quorate_tests::Cluster;
+use serde_json::{Value, json};
+
+use super::{
+    api,
+    blocking::{index, wait_for_queries},
+};
+use crate::{
+    eureka::{self, Eureka},
+    http::client::HttpApi,
+};
+
+fn registration(service: &str, id: usize, address: &str) -> Value {
+    let endpoints = json!([{"address": address, "port": 80}]);
+    json!({"register": {"service": service, "id": id.to_string(), "endpoints": endpoints}})
+}
+
+/// Changes the scale of all weights of the service.
+fn large_weight(service: &str) -> Value {
+    let mut item = registration(service, 0, "10.0.0.3");
+    item["register"]["weight"] = json!(65_535);
+    item["register"]["metadata"] = json!({"quorate.weights": "100000/100000"});
+    item
+}
+
+async fn batch(api: &HttpApi, items: Vec<Value>) {
+    let written = api
+        .send("POST", "/v1/batch", json!({"items": items}).to_string())
+        .await
+        .ok();
+    let outcomes = written["outcomes"].as_array().unwrap();
+    assert!(outcomes.iter().all(|it| it["failed"].is_null()), "{outcomes:?}");
+}
+
+/// A member with large services on the node `10.0.0.1`, and the services `old` and `unchanged` on the node `10.0.0.2`.
+async fn start(services: &[&str], instances: usize) -> (Cluster, HttpApi) {
+    let cluster = eureka::start(1).await;
+    let native = HttpApi::of(cluster.leader().await);
+    for service in services {
+        for first in (1..=instances).step_by(500) {
+            let items = (first..first + 500).map(|id| registration(service, id, "10.0.0.1"));
+            batch(&native, items.collect()).await;
+        }
+    }
+    let small = ["old", "unchanged"].map(|service| registration(service, 0, "10.0.0.2"));
+    batch(&native, small.into()).await;
+    (cluster, native)
+}
+
+/// Checks that a batch wakes the Consul queries for `paths`, and that only its own change wakes the query of `unchanged`.
+async fn assert_wakes(cluster: &Cluster, native: &HttpApi, items: Vec<Value>, paths: &[&str]) {
+    let consul = api(cluster, 1);
+    let query = async |path: &str| {
+        let known = index(&consul.get(path).await);
+        let woken = consul.get(&format!("{path}?index={known}&wait=60s")).await;
+        assert!(index(&woken) > known, "{path}");
+        woken.ok()
+    };
+    let changes = async {
+        tokio::join!(join_all(paths.iter().map(|path| query(path))), async {
+            wait_for_queries(&consul, paths.len() + 1).await;
+            batch(native, items).await;
+        });
+        wait_for_queries(&consul, 1).await;
+        batch(native, vec![registration("unchanged", 1, "10.0.0.4")]).await;
+    };
+    let (unchanged, ()) = tokio::join!(query("/v1/health/service/unchanged"), changes);
+    assert_eq!(unchanged.as_array().unwrap().len(), 2);
+}
+
+/// Checks that Eureka shows the scaled weight of an ordinary instance without any delay.
+async fn assert_scaled_in_eureka(cluster: &Cluster, native: &HttpApi, service: &str) {
+    let shown = Eureka::of(cluster, 1).get(&format!("apps/{service}/99")).await;
+    let resolved = native.get(&format!("/v1/services/{service}/instances/99")).await.ok();
+    let weight = &resolved["instance"]["weight"];
+    assert!(weight.as_u64().is_some_and(|it| it < 100), "{resolved}");
+    assert_eq!(shown["instance"]["metadata"]["weight"], weight.to_string());
+}
+
+#[tokio::test]
+async fn change_of_a_whole_service_reaches_its_own_readers_only() {
+    let (cluster, native) = start(&["large"], 500).await;
+    let paths = [
+        "/v1/health/service/large",
+        "/v1/catalog/service/large",
+        "/v1/catalog/node/10.0.0.1",
+    ];
+    assert_wakes(&cluster, &native, vec![large_weight("large")], &paths).await;
+    assert_scaled_in_eureka(&cluster, &native, "large").await;
+}
+
+#[tokio::test]
+#[ignore = "long: clusters"]
+async fn rebuilt_indexes_have_all_changes_and_queries_of_other_services_keep_waiting() {
+    // An entry lists the changes of the first two services, and watchers of the third service have to resync.
+    let services = ["first", "second", "third"];
+    let (cluster, native) = start(&services, 8_500).await;
+    // A service that has changed since the last rebuild counts as changed in the next rebuild.
+    batch(&native, services.map(large_weight).into()).await;
+    let removals = services.map(|service| json!({"deregister": {"service": service, "id": "0"}}));
+    batch(&native, removals.into()).await;
+
+    let mut items = Vec::from(services.map(large_weight));
+    items.push(json!({"deregister": {"service": "old", "id": "0"}}));
+    items.push(registration("new", 0, "10.0.0.2"));
+    let paths = [
+        "/v1/health/service/old",
+        "/v1/health/service/new",
+        "/v1/catalog/services",
+    ];
+    assert_wakes(&cluster, &native, items, &paths).await;
+
+    let node = api(&cluster, 1).get("/v1/catalog/node/10.0.0.2").await.ok();
+    let on_node = node["Services"].as_object().unwrap().values();
+    let mut on_node: Vec<_> = on_node.map(|it| it["Service"].as_str().unwrap()).collect();
+    on_node.sort_unstable();
+    assert_eq!(on_node, ["new", "unchanged"]);
+    assert_scaled_in_eureka(&cluster, &native, "third").await;
+    let eureka = Eureka::of(&cluster, 1);
+    assert_eq!(eureka.status("GET", "apps/old/0").await, 404);
+    assert_eq!(eureka.status("GET", "apps/new/0").await, 200);
+}
