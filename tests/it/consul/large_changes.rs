@@ -83,12 +83,17 @@ async fn assert_scaled_in_eureka(cluster: &Cluster, native: &HttpApi, service: &
 #[tokio::test]
 async fn change_of_a_whole_service_reaches_its_own_readers_only() {
     let (cluster, native) = start(&["large"], 500).await;
+    batch(&native, vec![registration("large", 501, "10.0.0.5")]).await;
     let paths = [
         "/v1/health/service/large",
         "/v1/catalog/service/large",
         "/v1/catalog/node/10.0.0.1",
+        "/v1/catalog/node/10.0.0.5",
     ];
+    let other_node = async || index(&api(&cluster, 1).get("/v1/catalog/node/10.0.0.2").await);
+    let known = other_node().await;
     assert_wakes(&cluster, &native, vec![large_weight("large")], &paths).await;
+    assert_eq!(other_node().await, known);
     assert_scaled_in_eureka(&cluster, &native, "large").await;
 }
 

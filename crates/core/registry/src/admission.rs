@@ -19,7 +19,7 @@ use tokio::{
 use crate::{Admission, CallerKey, Error, FairQueue, Limits, Trust, consensus_api::ConsensusApi, deadline::Deadline};
 
 use budget::Budget;
-pub(crate) use budget::{Reservation, wait_for_late_voters};
+pub(crate) use budget::Reservation;
 pub(crate) use cost::Cost;
 pub(crate) use fan_out::{admit_again, lower_fan_out};
 

@@ -153,10 +153,15 @@ impl TrafficIndex {
     }
 
     /// The instances on a node. Empty until [`Self::build_index`] is called.
-    pub(crate) fn instances_on<'a>(&'a self, node: &'a InstanceId) -> impl Iterator<Item = &'a InstanceKey> {
-        (self.placements.0.iter())
-            .flat_map(|placements| placements.range((node.clone(), None)..))
-            .take_while(move |(id, _)| id == node)
+    pub(crate) fn instances_on<'a>(&'a self, node: &InstanceId) -> impl Iterator<Item = &'a InstanceKey> + use<'a> {
+        let first = (node.clone(), None);
+        let following = self
+            .placements
+            .0
+            .as_ref()
+            .map(|placements| placements.range(first.clone()..));
+        (following.into_iter().flatten())
+            .take_while(move |(id, _)| *id == first.0)
             .filter_map(|(_, key)| key.as_ref())
     }
 

@@ -190,19 +190,28 @@ impl Entries {
         }
     }
 
-    /// Applies the change of a whole service, and parses only the instances whose rows or deadlines can change.
+    /// Applies the change of a whole service. Instances that have only another effective state differ only in their nodes.
     fn apply_to_service(&mut self, changes: &ServiceChanges<'_>, revision: Revision, now: Duration) {
         for change in changes.single() {
-            self.replace(change.before.as_ref(), change.after.as_ref(), revision, now);
+            self.apply(change.before.as_ref(), change.after.as_ref(), revision, now);
         }
-        self.changes = Changes::after(revision);
-        let name = names::decode(changes.service().service.as_str());
-        let own = [Topic::service(&name), Topic::health(&name)];
-        for topic in own.into_iter().chain([Topic::Nodes, Topic::Registrations, Topic::All]) {
-            self.topics.record(topic.clone(), revision);
-            self.topics.record(Topic::OfOrigins(topic.into()), revision);
+        let mut kinds = BTreeSet::new();
+        for (before, after) in changes.of_states() {
+            let (is_copy, is_listed) = (after.origin().is_some(), is_listed(before) || is_listed(after));
+            if kinds.insert((is_copy, is_listed, before.exact_weights() == after.exact_weights())) {
+                self.apply(Some(before), Some(after), revision, now);
+                continue;
+            }
+            let node = ServiceId::of(after).node;
+            self.changes.record(revision, after.key(), &node);
+            if is_copy {
+                self.topics
+                    .record(Topic::OfOrigins(Topic::node(&node).into()), revision);
+            }
+            if is_listed || !is_copy {
+                self.topics.record(Topic::node(&node), revision);
+            }
         }
-        self.topics.record_each_node(revision);
     }
 
     /// Updates the rows and the deadlines of an instance, as far as it has changed.

@@ -11,6 +11,9 @@ use crate::{
     status::Status,
 };
 
+/// Higher than any revision, and within a `long` of Java.
+const PARTIAL_VERSION_MIN: u64 = 1 << 62;
+
 /// The name by which clients know an instance.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Name {
@@ -39,6 +42,8 @@ pub(crate) struct Catalog {
     pub(crate) history: History,
     /// The revision of the last change in the namespace.
     pub(crate) revision: Revision,
+    /// Whether some services are older than the revision.
+    pub(crate) is_partial: bool,
     /// Increases with each change of the entries or of the history.
     pub(crate) version: u64,
 }
@@ -83,6 +88,15 @@ impl Entry {
 // === impl Catalog ===
 
 impl Catalog {
+    /// The Python client skips a delta with the version and the hash of its last delta, also from another member.
+    pub(crate) fn shown_version(&self) -> u64 {
+        if self.is_partial {
+            PARTIAL_VERSION_MIN + self.version
+        } else {
+            self.revision.get()
+        }
+    }
+
     /// Adds or replaces an instance. With the time of the change, deltas contain it.
     pub(crate) fn put(&mut self, instance: ResolvedInstance, changed_at: Option<Duration>) {
         let name = Name::of(&instance.instance);

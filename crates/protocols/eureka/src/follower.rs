@@ -91,6 +91,7 @@ impl Following {
             let begin = |(shown, sender): Request| (self.outdated.begin_wait(shown), sender);
             waiting.extend(arrived.drain(..).map(begin));
             self.catalog.expire(self.clock.now());
+            self.catalog.is_partial = !self.outdated.is_empty();
             waiting = self.respond(waiting).await;
             if self.outdated.is_empty() {
                 tokio::select! {
@@ -143,8 +144,15 @@ impl Following {
                 let service = (changes.service().clone(), len.unwrap_or(0).max(changes.all().count()));
                 self.outdated.add([service].into(), false);
             }
+            let is_outdated = self.outdated.contains(changes.service());
             for change in changes.single() {
-                apply(&mut self.catalog, change, self.clock.now());
+                let now = self.clock.now();
+                if !is_outdated {
+                    apply(&mut self.catalog, change, now);
+                } else if !self.outdated.defer(changes.service(), change) {
+                    let gaps = &mut self.catalog.history.gaps;
+                    (gaps.change, gaps.removal) = (Some(now), Some(now));
+                }
                 consume_budget().await;
             }
         }
@@ -170,14 +178,19 @@ impl Following {
         catalog.revision = state.revision();
     }
 
-    /// The current state may contain changes that have not been pulled yet. Applying them again has the same result.
+    /// The current state may contain changes that have not been pulled yet. They are applied again before any response.
     async fn compare_outdated(&mut self) {
         let (state, mut compared) = (self.changes.catalog(), 0);
         while compared < COMPARED_PER_TURN
-            && let Some((key, is_first_state)) = self.outdated.pop()
+            && let Some((key, service)) = self.outdated.pop()
         {
-            compared += self.compare(&state, &key, is_first_state).await.max(1);
+            for change in &service.deferred {
+                apply(&mut self.catalog, change, self.clock.now());
+                consume_budget().await;
+            }
+            compared += self.compare(&state, &key, service.is_first_state).await.max(1);
         }
+        self.changes.wait_processed(state.revision()).await;
     }
 
     /// Applies the differences of a service as changes, and returns the number of examined instances.

@@ -73,8 +73,7 @@ impl Query {
     pub(crate) fn encode(&self, catalog: &Catalog) -> Result<Vec<u8>, Refusal> {
         let (readable, mut writer) = (&self.readable, Writer::new(self.encoding));
         let mut visible = catalog.visible(readable);
-        // The Python client skips a delta with the version and the hash of the previous one.
-        let version = catalog.revision.get().to_string();
+        let version = catalog.shown_version().to_string();
         match &self.subject {
             Subject::Applications => {
                 let hash = hash(catalog.visible(readable));

@@ -8,9 +8,9 @@ use std::{
     ops::Bound,
 };
 
-use quorate_model::{ReadableServices, ServiceKey};
+use quorate_model::{InstanceChange, ReadableServices, ServiceKey};
 
-use crate::names;
+use crate::{history::CHANGES_MAX, names};
 
 /// The services that a response can contain.
 #[derive(Debug, Clone)]
@@ -39,14 +39,20 @@ pub(crate) struct Outdated {
     /// The instances of all services that have left the queue.
     compared: u64,
     last_number: u64,
+    /// The deferred changes of all services.
+    deferred_count: usize,
 }
 
+/// An outdated service.
 #[derive(Debug)]
-struct Service {
+pub(crate) struct Service {
     app: String,
     number: u64,
     len: u64,
-    is_first_state: bool,
+    /// Whether the service belongs to the first state of the catalog.
+    pub(crate) is_first_state: bool,
+    /// The single changes that have arrived meanwhile. Applied alone, they could show a failover without its copies.
+    pub(crate) deferred: Vec<InstanceChange>,
 }
 
 impl Outdated {
@@ -65,18 +71,34 @@ impl Outdated {
                 number: self.last_number,
                 len: len.max(1) as u64,
                 is_first_state,
+                deferred: Vec::new(),
             };
             self.order.insert((self.compared + service.len * sharing, key.clone()));
             self.services.insert(key, service);
         }
     }
 
-    /// Removes the next service. Also returns whether the service belongs to the first state of the catalog.
-    pub(crate) fn pop(&mut self) -> Option<(ServiceKey, bool)> {
+    pub(crate) fn contains(&self, key: &ServiceKey) -> bool {
+        self.services.contains_key(key)
+    }
+
+    /// Retains a change of an outdated service. Returns false if there are more changes than a delta can have.
+    pub(crate) fn defer(&mut self, key: &ServiceKey, change: &InstanceChange) -> bool {
+        let Some(service) = self.services.get_mut(key).filter(|_| self.deferred_count < CHANGES_MAX) else {
+            return false;
+        };
+        service.deferred.push(change.clone());
+        self.deferred_count += 1;
+        true
+    }
+
+    /// Removes the next service.
+    pub(crate) fn pop(&mut self) -> Option<(ServiceKey, Service)> {
         let (_, key) = self.order.pop_first()?;
         let service = self.services.remove(&key)?;
         self.compared += service.len;
-        Some((key, service.is_first_state))
+        self.deferred_count -= service.deferred.len();
+        Some((key, service))
     }
 
     /// Begins the wait of a request. Services that become outdated from now on do not delay the request.

@@ -135,8 +135,7 @@ impl Budget {
             of_team = Some(self.heavy_of_teams.enter(cost.team, self.charge(cost)).await);
             let place = self.heavy_windows.enter(cost.team, cost.caller).await;
             if self.is_slowed(cost) {
-                let in_flight = Duration::from_micros(self.heavy_of_teams.used_by(cost.team) as u64);
-                Box::pin(wait_for_late_voters(&self.has_late_voter, in_flight)).await;
+                Box::pin(self.wait_for_late_voters(cost.team)).await;
             }
             if cost.returns_values {
                 reading = Some(self.reading_writes.enter(cost.caller, 1).await);
@@ -191,6 +190,13 @@ impl Budget {
         has_late_voter && self.apply_time(cost) >= slowed_min
     }
 
+    /// Without this wait, one team could leave a slower voter ever further behind, until it serves no team.
+    async fn wait_for_late_voters(&self, team: CallerKey) {
+        let in_flight = Duration::from_micros(self.heavy_of_teams.used_by(team) as u64);
+        let mut has_late_voter = self.has_late_voter.clone();
+        drop(timeout(SLOWDOWN * in_flight, has_late_voter.wait_for(|it| !it)).await);
+    }
+
     fn corrections_for(&self, cost: &Cost) -> &Corrections {
         &self.corrections[class_of(cost)]
     }
@@ -203,12 +209,6 @@ impl Budget {
     fn charge(&self, cost: &Cost) -> usize {
         micros(self.apply_time(cost).max(cost.transfer).min(HEAVY_SHARE))
     }
-}
-
-/// Without this wait, one team could leave a slower voter ever further behind, until it serves no team.
-pub(crate) async fn wait_for_late_voters(has_late_voter: &watch::Receiver<bool>, cost: Duration) {
-    let mut has_late_voter = has_late_voter.clone();
-    drop(timeout(SLOWDOWN * cost.min(HEAVY_SHARE), has_late_voter.wait_for(|it| !it)).await);
 }
 
 /// 0 for a light estimate, and 1 for a heavy estimate.

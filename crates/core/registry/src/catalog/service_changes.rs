@@ -2,11 +2,15 @@
 
 use std::sync::Arc;
 
-use quorate_model::{InstanceChange, ServiceKey};
+use quorate_model::{InstanceChange, ResolvedInstance, ServiceKey};
 use quorate_watch::{Batch, Item};
 
 /// With more changes of effective states, a service changes as a whole. An index needs 1.5 ms for so many single changes.
 const SINGLE_CHANGES_MAX: usize = 256;
+
+/// An entry with more changes has a lower limit, because many small services cost as much as one large service.
+const SMALL_ENTRY_MAX: usize = 1_024;
+const SINGLE_CHANGES_IN_LARGE_ENTRY_MAX: usize = 8;
 
 /// The changes of one service in one entry.
 #[derive(Debug)]
@@ -23,11 +27,15 @@ impl<'a> ServiceChanges<'a> {
             let keys = (one.instance().map(InstanceChange::key)).zip(next.instance().map(InstanceChange::key));
             keys.is_some_and(|(one, next)| (&one.service, &one.namespace) == (&next.service, &next.namespace))
         });
-        groups.filter_map(|items| {
+        let single_max = match batch.items.len() {
+            ..=SMALL_ENTRY_MAX => SINGLE_CHANGES_MAX,
+            _ => SINGLE_CHANGES_IN_LARGE_ENTRY_MAX,
+        };
+        groups.filter_map(move |items| {
             let mut of_states = items.iter().filter_map(Item::instance).filter(|it| is_of_state(it));
             Some(Self {
                 service: items.first()?.instance()?.key().service_key(),
-                is_of_whole_service: of_states.nth(SINGLE_CHANGES_MAX).is_some(),
+                is_of_whole_service: of_states.nth(single_max).is_some(),
                 items,
             })
         })
@@ -46,6 +54,12 @@ impl<'a> ServiceChanges<'a> {
     /// All changes.
     pub fn all(&self) -> impl Iterator<Item = &'a InstanceChange> + use<'a> {
         self.items.iter().filter_map(Item::instance)
+    }
+
+    /// The old and the new values of the instances that have only another effective state.
+    pub fn of_states(&self) -> impl Iterator<Item = (&'a ResolvedInstance, &'a ResolvedInstance)> + use<'a> {
+        let changes = self.all().filter(|it| is_of_state(it));
+        changes.filter_map(|it| it.before.as_ref().zip(it.after.as_ref()))
     }
 
     /// The changes that a change of the whole service does not cover.

@@ -5,6 +5,7 @@
 
 mod assignment;
 mod confirmation;
+mod flap_damping;
 mod moved_checks;
 mod report_queue;
 mod target_feed;
@@ -42,8 +43,7 @@ pub(crate) fn start(parts: Parts, tasks: &Tasks) -> Arc<Confirmations> {
     } = parts;
     let own = consensus.identity().member_id;
     let (list_sender, lists) = watch::channel(Arc::default());
-    let late_voters = consensus.watch_late_voters();
-    let reports = report_queue::start(own, consensus.clone(), reader, Arc::clone(&clock), late_voters, tasks);
+    let reports = report_queue::start(own, consensus.clone(), reader, Arc::clone(&clock), tasks);
     let moved = Arc::new(MovedChecks::new(Arc::clone(&clock)));
     let announcing = Arc::clone(&moved).announce(consensus.clone());
     tasks.spawn("moved-checks", TaskPolicy::Essential, announcing);

@@ -22,18 +22,6 @@ impl State {
             .get(self.traffic.worst_spelling(&node, instance)?)
     }
 
-    /// The instances that depend on the instance with this key, which are none unless it is the record of a node.
-    pub fn count_on_node(&self, record: &InstanceKey, max: usize) -> usize {
-        if record.namespace != NODES.namespace || record.service != NODES.service {
-            return 0;
-        }
-        let host = host_of(&record.id);
-        let nodes = BTreeSet::from([&record.id, &host]);
-        (nodes.into_iter().flat_map(|id| self.traffic.instances_on(id)))
-            .take(max)
-            .count()
-    }
-
     /// The records with this id in any letter case.
     pub(crate) fn node_records(&self, node: &str) -> impl Iterator<Item = &Arc<Instance>> {
         (self.traffic.spellings(node)).filter_map(|id| self.catalog.service(&NODES)?.get(id))

@@ -34,8 +34,6 @@ pub(crate) enum Topic {
 pub(crate) struct Topics {
     /// Everything may have changed at this revision.
     base: Revision,
-    /// Each node may have changed at this revision.
-    base_of_nodes: Revision,
     changes: HashMap<Topic, Revision>,
     /// The topics with blocking queries, which the number of connections limits.
     awaited: HashMap<Topic, Queries>,
@@ -69,10 +67,6 @@ impl Topic {
     fn without_origins(&self) -> &Self {
         if let Self::OfOrigins(topic) = self { topic } else { self }
     }
-
-    fn is_node(&self) -> bool {
-        matches!(self.without_origins(), Self::Node(_))
-    }
 }
 
 // === impl Topics ===
@@ -80,12 +74,7 @@ impl Topic {
 impl Topics {
     /// The revision of the topic's last change, or a later one.
     pub(crate) fn last_change(&self, topic: &Topic) -> Revision {
-        let base = if topic.is_node() {
-            self.base.max(self.base_of_nodes)
-        } else {
-            self.base
-        };
-        self.changes.get(topic).copied().unwrap_or_default().max(base)
+        self.changes.get(topic).copied().unwrap_or_default().max(self.base)
     }
 
     /// The number of blocking queries.
@@ -107,13 +96,6 @@ impl Topics {
         if self.changes.len() > TOPICS_MAX {
             self.record_all(revision);
         }
-    }
-
-    /// Records a change of the topics of all nodes.
-    pub(super) fn record_each_node(&mut self, revision: Revision) {
-        self.base_of_nodes = revision;
-        let awaited = self.awaited.iter().filter(|(topic, _)| topic.is_node());
-        self.wakeups += awaited.map(|(_, queries)| queries.wake(revision)).sum::<usize>();
     }
 
     /// Records a change of all topics.

@@ -6,17 +6,14 @@ use std::{
     time::Duration,
 };
 
-use quorate_model::{Clock, MemberId, Revision, Verdict};
+use quorate_model::{Clock, MemberId, Revision};
 use quorate_prober::{CheckTransition, ProberHost, Team};
 use quorate_state::{CheckReport, Command};
-use tokio::{
-    sync::{Notify, watch},
-    time::sleep,
-};
+use tokio::{sync::Notify, time::sleep};
 
+use super::flap_damping::FlapDamping;
 use crate::{
     Error, TaskPolicy, Tasks,
-    admission::wait_for_late_voters,
     consensus_api::ConsensusApi,
     deadline::Deadline,
     read::Reader,
@@ -36,9 +33,6 @@ const BYTES_MAX: usize = 16 << 10;
 
 /// The instances on the nodes of one entry, which take a share of heavy commands. No other node joins a larger node.
 const ON_NODES_MAX: usize = 16_384;
-
-/// An entry that takes longer has changed more than its own instances, which take about 5 ms.
-const COSTLY_MIN: Duration = Duration::from_millis(10);
 
 /// The length of an encoded report without its texts, at most.
 const REPORT_LEN: usize = 48;
@@ -77,8 +71,8 @@ struct ReportBatcher<Q> {
     reader: Reader<Q>,
     route: Route<Q>,
     clock: Arc<dyn Clock>,
-    has_late_voter: watch::Receiver<bool>,
     shared: Arc<Shared>,
+    damping: FlapDamping,
     /// The report that did not fit into the last entry.
     next: Option<CheckTransition>,
 }
@@ -89,7 +83,6 @@ pub(super) fn start<Q: ConsensusApi>(
     consensus: Q,
     reader: Reader<Q>,
     clock: Arc<dyn Clock>,
-    has_late_voter: watch::Receiver<bool>,
     tasks: &Tasks,
 ) -> ReportQueue<Q> {
     let shared = Arc::<Shared>::default();
@@ -98,8 +91,8 @@ pub(super) fn start<Q: ConsensusApi>(
         reader: reader.clone(),
         route: Route::new(consensus),
         clock,
-        has_late_voter,
         shared: Arc::clone(&shared),
+        damping: FlapDamping::default(),
         next: None,
     };
     tasks.spawn("check-reports", TaskPolicy::Essential, batcher.run());
@@ -160,37 +153,37 @@ impl<Q: ConsensusApi> ProberHost for ReportQueue<Q> {
 impl<Q: ConsensusApi> ReportBatcher<Q> {
     async fn run(mut self) {
         loop {
-            let Some(first) = self.next.take().or_else(|| self.shared.pop()) else {
+            let Some(first) = self.next.take().or_else(|| self.pop()) else {
                 self.shared.added.notified().await;
                 continue;
             };
             sleep(BATCH_DELAY).await;
             let transitions = self.next_batch(first);
             let count = transitions.len();
-            // A check that flaps has to recover, and a mass failure must not wait.
-            let has_recovery = transitions.iter().any(|it| it.verdict != Verdict::Critical);
-            match self.propose(transitions).await {
-                Ok(apply_time) if has_recovery && apply_time >= COSTLY_MIN => {
-                    wait_for_late_voters(&self.has_late_voter, apply_time).await;
-                }
-                Ok(_) => {}
-                Err(error) => tracing::debug!(
+            if let Err(error) = self.propose(transitions).await {
+                tracing::debug!(
                     %error,
                     count,
                     "cannot report check results: they are reported again if they still apply"
-                ),
+                );
             }
         }
+    }
+
+    /// The next report that is not withheld.
+    fn pop(&mut self) -> Option<CheckTransition> {
+        let (state, now) = (self.reader.current_view().state, self.clock.now());
+        std::iter::from_fn(|| self.shared.pop()).find(|it| self.damping.admits(it, &state, now))
     }
 
     /// Collects the reports of one entry: all of the same assignment, up to the limits.
     fn next_batch(&mut self, first: CheckTransition) -> Vec<CheckTransition> {
         let state = self.reader.current_view().state;
-        let count_on_node = |it: &CheckTransition| state.count_on_node(&it.key, ON_NODES_MAX);
+        let count_on_node = |it: &CheckTransition| state.instances_on_node(&it.key).take(ON_NODES_MAX).count();
         let (mut len, mut on_nodes) = (report_len(&first), count_on_node(&first));
         let mut transitions = vec![first];
         while transitions.len() < ITEMS_MAX
-            && let Some(transition) = self.shared.pop()
+            && let Some(transition) = self.pop()
         {
             len += report_len(&transition);
             on_nodes += count_on_node(&transition);
@@ -203,11 +196,11 @@ impl<Q: ConsensusApi> ReportBatcher<Q> {
         transitions
     }
 
-    /// Proposes an entry with these reports. Returns the time that the leader has needed to apply the entry.
+    /// Proposes an entry with these reports.
     ///
     /// A quorum must first confirm the leader again, after all of the reports were created. So a member that was cut
     /// off without knowing it does not report its own network failure.
-    async fn propose(&self, transitions: Vec<CheckTransition>) -> Result<Duration, Error> {
+    async fn propose(&self, transitions: Vec<CheckTransition>) -> Result<(), Error> {
         let deadline = Deadline::after(Arc::clone(&self.clock), PROPOSE_TIMEOUT);
         self.reader.barrier(&deadline).await?;
         let command = Command::ReportChecks {
@@ -221,8 +214,8 @@ impl<Q: ConsensusApi> ReportBatcher<Q> {
             problem: error.to_string(),
         })?;
         // A report that is applied twice has the same effect as one.
-        let applied = self.route.propose(encoded.into(), Retry::Idempotent, &deadline).await?;
-        Ok(applied.apply_time)
+        self.route.propose(encoded.into(), Retry::Idempotent, &deadline).await?;
+        Ok(())
     }
 }
 

@@ -1,7 +1,10 @@
 //! The report queue over a scripted consensus.
 
 use quorate_consensus::{Applied, ReadIndexError};
-use quorate_model::{CheckOutput, Endpoint, Generation, InstanceKey, InstanceSpec, Lifetime, SpecParts, Takeover};
+use quorate_model::{
+    Check, CheckOutput, Endpoint, Generation, InstanceKey, InstanceSpec, Lifetime, Metadata, Probe, SpecParts,
+    Takeover, Verdict, Weight,
+};
 use quorate_state::{Mutation, Outcome};
 use tokio::{runtime::Handle, sync::mpsc::UnboundedReceiver};
 
@@ -15,7 +18,6 @@ struct Rig {
     queue: ReportQueue<ScriptedConsensus>,
     script: ScriptedConsensus,
     requests: UnboundedReceiver<ReadIndexRequest>,
-    has_late_voter: watch::Sender<bool>,
     _tasks: Tasks,
 }
 
@@ -27,13 +29,11 @@ impl Rig {
         let tasks = Tasks::new(Handle::current());
         let clock: Arc<dyn Clock> = Arc::new(TokioClock::default());
         let reader = Reader::start(script.clone(), Arc::clone(&clock), Limits::default(), &tasks);
-        let (has_late_voter, late_voters) = watch::channel(false);
-        let queue = start(member(1), script.clone(), reader, clock, late_voters, &tasks);
+        let queue = start(member(1), script.clone(), reader, clock, &tasks);
         Self {
             queue,
             script,
             requests,
-            has_late_voter,
             _tasks: tasks,
         }
     }
@@ -55,16 +55,63 @@ impl Rig {
         panic!("fewer than {count} commands were proposed");
     }
 
-    fn accept_proposals(&self, count: usize) {
-        self.accept_proposals_after(count, Duration::ZERO);
+    /// Registers instances on the node `10.0.0.1`.
+    fn register(&self, keys: impl IntoIterator<Item = InstanceKey>, change: impl Fn(&mut SpecParts)) {
+        let endpoint = Endpoint {
+            address: "10.0.0.1".parse().unwrap(),
+            port: "80".parse().unwrap(),
+            protocol: None,
+        };
+        let mut parts = SpecParts::new(endpoint.into());
+        change(&mut parts);
+        let spec = InstanceSpec::new(parts).unwrap();
+        for key in keys {
+            let registration = Mutation::Register {
+                key,
+                spec: spec.clone(),
+                takeover: Takeover::Forbidden,
+                lifetime: Lifetime::Persistent,
+                registered_at_ms: 0,
+            };
+            let index = self.script.view().applied().get() + 1;
+            let outcome = self.script.apply(index, &Command::Mutate(registration));
+            assert!(matches!(outcome, Outcome::Mutated(_)), "{outcome:?}");
+        }
     }
 
-    fn accept_proposals_after(&self, count: usize, apply_time: Duration) {
+    /// Whether a result is proposed. An ordinary failure of another service follows, so that there is an entry.
+    async fn is_proposed(&mut self, key: &InstanceKey, verdict: Verdict, team: Team) -> bool {
+        let (key, count) = (key.clone(), self.script.proposed().len());
+        self.accept_proposals(1);
+        self.queue.report(CheckTransition {
+            key,
+            verdict,
+            team,
+            ..transition(0, 7)
+        });
+        let mut other = transition(0, 7);
+        other.key.service = "other".parse().unwrap();
+        self.queue.report(other);
+        self.confirm(Ok(9)).await;
+        report_count(&self.proposed(count + 1).await[count]).1 == 2
+    }
+
+    /// The recoveries that are proposed for a check that fails and recovers 60 times without a pause.
+    async fn flap(&mut self, key: &InstanceKey) -> usize {
+        let mut recoveries = 0;
+        for _ in 0..60 {
+            assert!(self.is_proposed(key, Verdict::Critical, None).await);
+            recoveries += usize::from(self.is_proposed(key, Verdict::Passing, None).await);
+        }
+        recoveries
+    }
+
+    fn accept_proposals(&self, count: usize) {
         let done = || {
             Ok(Applied {
                 revision: Revision::new(10),
                 outcome: Outcome::ChecksReported { count: 1 },
-                apply_time,
+                apply_time: Duration::ZERO,
             })
         };
         self.script.set_proposal_results((0..count).map(|_| done()));
@@ -84,6 +131,18 @@ fn transition(number: u64, assignment: u64) -> CheckTransition {
         verdict: Verdict::Critical,
         output: CheckOutput::from_lossy("no response"),
         team: None,
+    }
+}
+
+fn instances(count: u64) -> impl Iterator<Item = InstanceKey> {
+    (1..=count).map(|number| transition(number, 7).key)
+}
+
+fn node() -> InstanceKey {
+    InstanceKey {
+        namespace: "consul".parse().unwrap(),
+        service: "nodes".parse().unwrap(),
+        id: "10.0.0.1".parse().unwrap(),
     }
 }
 
@@ -159,31 +218,10 @@ async fn entry_is_limited_in_size_and_to_one_assignment() {
 async fn entry_is_limited_in_the_instances_on_its_nodes() {
     let mut rig = Rig::start();
     rig.accept_proposals(2);
-    let node = InstanceKey {
-        namespace: "consul".parse().unwrap(),
-        service: "nodes".parse().unwrap(),
-        id: "10.0.0.1".parse().unwrap(),
-    };
-    let endpoint = Endpoint {
-        address: "10.0.0.1".parse().unwrap(),
-        port: "80".parse().unwrap(),
-        protocol: None,
-    };
-    let keys = (0..1_024).map(|number| transition(number, 7).key).chain([node.clone()]);
-    for (index, key) in (2..).zip(keys) {
-        let registration = Mutation::Register {
-            key,
-            spec: InstanceSpec::new(SpecParts::new(endpoint.clone().into())).unwrap(),
-            takeover: Takeover::Forbidden,
-            lifetime: Lifetime::Persistent,
-            registered_at_ms: 0,
-        };
-        rig.script.apply(index, &Command::Mutate(registration));
-    }
+    rig.register(instances(1_024).chain([node()]), |_| {});
     for number in 0..20 {
-        let key = node.clone();
         rig.queue.report(CheckTransition {
-            key,
+            key: node(),
             ..transition(number, 7)
         });
     }
@@ -194,31 +232,36 @@ async fn entry_is_limited_in_the_instances_on_its_nodes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_costly_recoveries_wait_for_a_late_voter() {
-    for (verdict, apply_ms, is_late, expected_ms) in [
-        (Verdict::Passing, 25, true, 400),
-        (Verdict::Warning, 2_000, true, 800),
-        (Verdict::Passing, 25, false, 0),
-        (Verdict::Passing, 5, true, 0),
-        (Verdict::Critical, 25, true, 0),
-    ] {
-        let mut rig = Rig::start();
-        rig.has_late_voter.send_replace(is_late);
-        rig.accept_proposals_after(2, Duration::from_millis(apply_ms));
-        rig.queue.report(CheckTransition {
-            verdict,
-            ..transition(1, 7)
-        });
-        rig.confirm(Ok(9)).await;
-        let began = tokio::time::Instant::now();
-        rig.queue.report(transition(2, 7));
-        rig.confirm(Ok(9)).await;
-        assert_eq!(
-            began.elapsed().as_millis() / 100 * 100,
-            expected_ms,
-            "{verdict:?} {apply_ms} {is_late}"
-        );
+async fn only_repeated_recoveries_that_change_a_whole_service_are_withheld() {
+    let mut rig = Rig::start();
+    let (large, ordinary) = (transition(0, 7).key, transition(1, 7).key);
+    rig.register(instances(4_999), |_| {});
+    // Its check has no result, so its weight is not in effect.
+    rig.register([large.clone()], |parts| {
+        parts.weight = Weight::new(65_535);
+        parts.metadata = Metadata::parse([("quorate.weights", "100000/100000")]).unwrap();
+        parts.checks = vec![Check::new("alive".parse().unwrap(), Probe::Tcp)]
+            .try_into()
+            .unwrap();
+    });
+    // The first recovery, the burst, and what the team earns meanwhile.
+    assert_eq!(rig.flap(&large).await, 1 + 20 + 1);
+    assert_eq!(rig.flap(&ordinary).await, 60);
+    assert!(rig.flap(&large).await < 5);
+    assert!(rig.is_proposed(&large, Verdict::Passing, Some(2)).await, "another team");
+    assert!(rig.flap(&large).await < 5);
+    sleep(Duration::from_secs(3)).await;
+    assert!(rig.is_proposed(&large, Verdict::Passing, None).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn recoveries_of_a_node_are_withheld_only_if_it_fails_between_them() {
+    let mut rig = Rig::start();
+    rig.register(instances(5_000).chain([node()]), |_| {});
+    for _ in 0..60 {
+        assert!(rig.is_proposed(&node(), Verdict::Passing, None).await);
     }
+    assert!((20..25).contains(&rig.flap(&node()).await));
 }
 
 #[tokio::test(start_paused = true)]
