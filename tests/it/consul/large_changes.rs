@@ -1,8 +1,11 @@
 //! The indexes of the APIs of Consul and Eureka after entries with more changes than they apply one by one.
 
+use std::time::Duration;
+
 use futures::future::join_all;
 use quorate_tests::Cluster;
 use serde_json::{Value, json};
+use tokio::time::sleep;
 
 use super::{
     api,
@@ -103,17 +106,23 @@ async fn rebuilt_indexes_have_all_changes_and_queries_of_other_services_keep_wai
     // An entry lists the changes of the first two services, and watchers of the third service have to resync.
     let services = ["first", "second", "third"];
     let (cluster, native) = start(&services, 8_500).await;
+    batch(&native, vec![registration("on-node", 0, "10.0.0.6")]).await;
     // A service that has changed since the last rebuild counts as changed in the next rebuild.
     batch(&native, services.map(large_weight).into()).await;
     let removals = services.map(|service| json!({"deregister": {"service": service, "id": "0"}}));
     batch(&native, removals.into()).await;
 
     let mut items = Vec::from(services.map(large_weight));
+    let mut record = registration("nodes", 0, "10.0.0.6");
+    record["register"]["namespace"] = json!("consul");
+    record["register"]["id"] = json!("10.0.0.6");
+    items.push(record);
     items.push(json!({"deregister": {"service": "old", "id": "0"}}));
     items.push(registration("new", 0, "10.0.0.2"));
     let paths = [
         "/v1/health/service/old",
         "/v1/health/service/new",
+        "/v1/health/service/on-node",
         "/v1/catalog/services",
     ];
     assert_wakes(&cluster, &native, items, &paths).await;
@@ -127,4 +136,40 @@ async fn rebuilt_indexes_have_all_changes_and_queries_of_other_services_keep_wai
     let eureka = Eureka::of(&cluster, 1);
     assert_eq!(eureka.status("GET", "apps/old/0").await, 404);
     assert_eq!(eureka.status("GET", "apps/new/0").await, 200);
+}
+
+#[tokio::test]
+#[ignore = "long: clusters"]
+async fn eureka_shows_no_half_of_an_entry_while_it_compares_other_services() {
+    let large = ["first", "second"];
+    let (cluster, native) = start(&large, 8_000).await;
+    batch(
+        &native,
+        (0..300).map(|id| registration("small", id, "10.0.0.3")).collect(),
+    )
+    .await;
+    let toggle = |service, number: u32| match number % 2 {
+        0 => large_weight(service),
+        _ => registration(service, 0, "10.0.0.3"),
+    };
+    let eureka = Eureka::of(&cluster, 1);
+    for round in 0..10 {
+        // The response is cached for a second.
+        sleep(Duration::from_millis(1_100)).await;
+        batch(&native, large.map(|service| toggle(service, round)).into()).await;
+        let toggles = async {
+            for number in 0..u32::MAX {
+                batch(&native, vec![toggle("small", number)]).await;
+            }
+        };
+        // A VIP can have any service, so the request waits for both large services.
+        let shown = tokio::select! {
+            shown = eureka.get("vips/small") => shown,
+            () = toggles => unreachable!("the toggles do not end"),
+        };
+        let mut weights = eureka::lines(&shown, &["/metadata/weight"]);
+        weights.dedup();
+        let is_scaled = !weights.iter().any(|it| it == "100");
+        assert_eq!(weights.len(), 1 + usize::from(is_scaled), "{weights:?}");
+    }
 }

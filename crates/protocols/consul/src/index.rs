@@ -18,7 +18,7 @@ use quorate_consul_mapping::{
     attributes::{self, Attributes, NODES, SERVICES, ServiceId},
     names,
 };
-use quorate_model::{Clock, InstanceKey, OriginName, ResolvedInstance, Revision, ServiceKey};
+use quorate_model::{Clock, InstanceChange, InstanceKey, OriginName, ResolvedInstance, Revision, ServiceKey};
 use quorate_registry::{
     CatalogChange, CatalogFollower, ChangeBatch, Error, IndexedServices, ReadableCatalog, Registry, ServiceChanges,
 };
@@ -156,20 +156,23 @@ impl Entries {
     fn rebuild(&mut self, catalog: &ReadableCatalog, now: Duration) {
         (self.changes, self.built_at) = (Changes::after(catalog.revision()), catalog.revision());
         let services = self.indexed.advance(catalog, &[&SERVICES, &NODES]);
-        let removed = self.instances.of_removed_services(|key| self.indexed.contains(key));
-        let mut changed: BTreeSet<_> = removed.iter().map(InstanceKey::service_key).collect();
-        for key in &removed {
-            self.remove(key, self.built_at);
-        }
-        for service in &services {
-            changed.insert(service.key().clone());
-            for change in self.instances.changes(service) {
-                self.replace(change.before.as_ref(), change.after.as_ref(), self.built_at, now);
+        let mut changed: BTreeSet<_> = services.iter().map(|it| it.key().clone()).collect();
+        let mut nodes = BTreeSet::new();
+        let mut replace_all = |entries: &mut Self, changes: Vec<InstanceChange>| {
+            for InstanceChange { before, after } in changes {
+                let records = before.iter().chain(&after).filter(|it| it.key().namespace == *NODES);
+                nodes.extend(records.map(|it| ServiceId::of(it).node));
+                entries.replace(before.as_ref(), after.as_ref(), entries.built_at, now);
             }
+        };
+        let removals = self.instances.removals(|key| self.indexed.contains(key));
+        changed.extend(removals.iter().map(|it| it.key().service_key()));
+        replace_all(self, removals);
+        for service in &services {
+            replace_all(self, self.instances.changes(service));
         }
-        if changed.contains(&attributes::records()) {
-            return self.topics.record_all(self.built_at);
-        }
+        let on_nodes = nodes.iter().flat_map(|node| self.nodes.get(node, None));
+        changed.extend(on_nodes.map(InstanceKey::service_key));
         let names = changed.iter().filter(|key| key.namespace == *SERVICES);
         let names = names.map(|key| names::decode(key.service.as_str()).to_ascii_lowercase());
         self.topics.record_gap(self.built_at, &names.collect());

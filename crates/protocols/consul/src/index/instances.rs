@@ -5,10 +5,11 @@ use std::{
     sync::Arc,
 };
 
+use quorate_consul_mapping::attributes::NODES;
 use quorate_model::{InstanceChange, InstanceId, InstanceKey, Liveness, ResolvedInstance, ServiceKey};
 use quorate_registry::ChangedService;
 
-/// Of their effective states, only the liveness is current.
+/// Of their effective states, only the liveness is current, except for the records of nodes.
 #[derive(Debug, Default)]
 pub(super) struct Instances(HashMap<ServiceKey, BTreeMap<InstanceId, ResolvedInstance>>);
 
@@ -29,21 +30,18 @@ impl Instances {
         removed
     }
 
-    /// The instances of the services for which `exists` is false.
-    pub(super) fn of_removed_services(&self, exists: impl Fn(&ServiceKey) -> bool) -> Vec<InstanceKey> {
+    /// The removals of the instances of the services for which `exists` is false.
+    pub(super) fn removals(&self, exists: impl Fn(&ServiceKey) -> bool) -> Vec<InstanceChange> {
         let removed = self.0.iter().filter(|(key, _)| !exists(key));
         let instances = removed.flat_map(|(_, service)| service.values());
-        instances.map(|it| it.key().clone()).collect()
+        instances.map(|it| change(Some(it), None)).collect()
     }
 
     /// The changes that lead to `service`. An unchanged live instance costs one comparison of pointers.
     pub(super) fn changes(&self, service: &ChangedService) -> Vec<InstanceChange> {
         let known = self.0.get(service.key()).into_iter().flat_map(BTreeMap::values);
         let (mut known, mut changes) = (known.peekable(), Vec::new());
-        let change = |before: Option<&ResolvedInstance>, after| InstanceChange {
-            before: before.cloned(),
-            after,
-        };
+        let is_of_nodes = service.key().namespace == *NODES;
         for current in service.instances() {
             let is_same = |it: &&ResolvedInstance| Arc::ptr_eq(&it.instance, current);
             while let Some(removed) = known.next_if(|it| !is_same(it) && it.key().id < current.key().id) {
@@ -51,6 +49,7 @@ impl Instances {
             }
             let before = known.next_if(|it| is_same(it) || it.key().id == current.key().id);
             let is_current = |it: &ResolvedInstance| match it.liveness() {
+                _ if is_of_nodes => it.standing == service.resolve(current).standing,
                 Liveness::Persistent | Liveness::Live => true,
                 lapsed @ (Liveness::Suspect | Liveness::Lapsed) => lapsed == service.resolve(current).liveness(),
             };
@@ -61,4 +60,9 @@ impl Instances {
         changes.extend(known.map(|removed| change(Some(removed), None)));
         changes
     }
+}
+
+fn change(before: Option<&ResolvedInstance>, after: Option<ResolvedInstance>) -> InstanceChange {
+    let before = before.cloned();
+    InstanceChange { before, after }
 }
