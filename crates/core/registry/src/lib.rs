@@ -56,7 +56,7 @@ pub use batch::{BatchOutcomes, Done};
 pub use catalog::{
     available::{AvailableInstances, ServiceState, ServiceVersion},
     follower::{CatalogChange, CatalogFollower},
-    indexed_services::{ChangedService, IndexedServices},
+    indexed_services::{ChangedService, IndexedServices, ServiceDifferences},
     mirrors::OriginStatus,
     names::InstancesVersion,
     readable::ReadableCatalog,

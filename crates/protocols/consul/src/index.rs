@@ -155,21 +155,19 @@ impl Entries {
     /// such as the override of a large service. So unchanged services are skipped, and their queries keep waiting.
     fn rebuild(&mut self, catalog: &ReadableCatalog, now: Duration) {
         (self.changes, self.built_at) = (Changes::after(catalog.revision()), catalog.revision());
-        let services = self.indexed.advance(catalog, &[&SERVICES, &NODES]);
-        let mut changed: BTreeSet<_> = services.iter().map(|it| it.key().clone()).collect();
-        let mut nodes = BTreeSet::new();
-        let mut replace_all = |entries: &mut Self, changes: Vec<InstanceChange>| {
-            for InstanceChange { before, after } in changes {
-                let records = before.iter().chain(&after).filter(|it| it.key().namespace == *NODES);
-                nodes.extend(records.map(|it| ServiceId::of(it).node));
-                entries.replace(before.as_ref(), after.as_ref(), entries.built_at, now);
+        let (mut changed, mut nodes) = (BTreeSet::new(), BTreeSet::new());
+        for namespace in [&*SERVICES, &*NODES] {
+            let differences = self.indexed.advance(catalog, namespace);
+            let removed = differences.removed.iter().map(|key| (key, None));
+            for (key, service) in removed.chain(differences.changed.iter().map(|it| (it.key(), Some(it)))) {
+                changed.insert(key.clone());
+                let changes = service.map_or_else(|| self.instances.removals(key), |it| self.instances.changes(it));
+                for InstanceChange { before, after } in changes {
+                    let records = before.iter().chain(&after).filter(|_| *namespace == *NODES);
+                    nodes.extend(records.map(|it| ServiceId::of(it).node));
+                    self.replace(before.as_ref(), after.as_ref(), self.built_at, now);
+                }
             }
-        };
-        let removals = self.instances.removals(|key| self.indexed.contains(key));
-        changed.extend(removals.iter().map(|it| it.key().service_key()));
-        replace_all(self, removals);
-        for service in &services {
-            replace_all(self, self.instances.changes(service));
         }
         let on_nodes = nodes.iter().flat_map(|node| self.nodes.get(node, None));
         changed.extend(on_nodes.map(InstanceKey::service_key));
@@ -181,15 +179,16 @@ impl Entries {
     /// Applies the changes of one entry.
     fn apply_batch(&mut self, batch: &ChangeBatch, now: Duration) {
         for changes in ServiceChanges::of(batch) {
-            self.indexed.forget(changes.service());
             // The record of a node affects other services.
             if changes.is_of_whole_service() && changes.service().namespace == *SERVICES {
                 self.apply_to_service(&changes, batch.revision, now);
-                continue;
+            } else {
+                for change in changes.all() {
+                    self.apply(change.before.as_ref(), change.after.as_ref(), batch.revision, now);
+                }
             }
-            for change in changes.all() {
-                self.apply(change.before.as_ref(), change.after.as_ref(), batch.revision, now);
-            }
+            self.indexed
+                .record_change(changes.service(), self.instances.has_service(changes.service()));
         }
     }
 

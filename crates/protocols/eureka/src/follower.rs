@@ -6,7 +6,7 @@ use quorate_gateway::Reason;
 use quorate_model::{Clock, InstanceChange, NamespaceName, ReadableServices, Revision, ServiceKey};
 use quorate_registry::{
     CatalogChange, CatalogFollower, ChangeBatch, Error, IndexedServices, ReadableCatalog, Registry, ServiceChanges,
-    TaskPolicy,
+    ServiceDifferences, TaskPolicy,
 };
 use tokio::{
     sync::{mpsc, oneshot},
@@ -25,6 +25,9 @@ const ARRIVING_MAX: usize = 1_024;
 
 /// Changes and requests get their next turn when outdated services with so many instances have been compared: about 4 ms.
 const COMPARED_PER_TURN: usize = 1_024;
+
+/// The unchanged services that a resync passes in the time in which one instance is compared.
+const SERVICES_PER_COMPARED: usize = 16;
 
 /// The entries up to this revision form a cluster, and cannot both register and remove an instance.
 const FORMATION_REVISION_MAX: u64 = 3;
@@ -138,7 +141,6 @@ impl Following {
     /// Registrations and removals are applied in their order, so that deltas contain all of them.
     async fn apply_batch(&mut self, batch: &ChangeBatch) {
         for changes in ServiceChanges::of(batch) {
-            self.indexed.forget(changes.service());
             if changes.is_of_whole_service() {
                 let len = self.catalog.services.get(changes.service()).copied();
                 let service = (changes.service().clone(), len.unwrap_or(0).max(changes.all().count()));
@@ -155,6 +157,8 @@ impl Following {
                 }
                 consume_budget().await;
             }
+            let has_entries = self.catalog.services.contains_key(changes.service());
+            self.indexed.record_change(changes.service(), has_entries);
         }
         self.catalog.revision = batch.revision;
     }
@@ -162,10 +166,12 @@ impl Following {
     /// Continues with a state whose individual changes are not available, such as a snapshot.
     fn replace(&mut self, state: &ReadableCatalog) {
         let (catalog, now) = (&mut self.catalog, self.clock.now());
-        let changed = self.indexed.advance(state, &[&NamespaceName::default()]);
+        let ServiceDifferences { changed, removed } = self.indexed.advance(state, &NamespaceName::default());
         let changed = changed.iter().map(|it| (it.key().clone(), it.instances().len()));
-        let removed = catalog.services.iter().filter(|(key, _)| !self.indexed.contains(key));
-        let services: BTreeMap<_, _> = changed.chain(removed.map(|(key, len)| (key.clone(), *len))).collect();
+        let removed = removed
+            .iter()
+            .map(|key| (key.clone(), catalog.services.get(key).copied().unwrap_or(0)));
+        let services: BTreeMap<_, _> = changed.chain(removed).collect();
         self.outdated.add(services, catalog.services.is_empty());
         if catalog.revision != state.revision() && state.revision().get() > FORMATION_REVISION_MAX {
             catalog.history.gaps = Gaps {
@@ -181,7 +187,9 @@ impl Following {
     /// The current state may contain changes that have not been pulled yet. They are applied again before any response.
     async fn compare_outdated(&mut self) {
         let (state, mut compared) = (self.changes.catalog(), 0);
-        while compared < COMPARED_PER_TURN
+        // Each turn can begin with a pass over all services, which must not take most of the time.
+        let compared_max = COMPARED_PER_TURN.max(self.catalog.services.len() / SERVICES_PER_COMPARED);
+        while compared < compared_max
             && let Some((key, service)) = self.outdated.pop()
         {
             for change in &service.deferred {

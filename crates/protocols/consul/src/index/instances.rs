@@ -30,11 +30,14 @@ impl Instances {
         removed
     }
 
-    /// The removals of the instances of the services for which `exists` is false.
-    pub(super) fn removals(&self, exists: impl Fn(&ServiceKey) -> bool) -> Vec<InstanceChange> {
-        let removed = self.0.iter().filter(|(key, _)| !exists(key));
-        let instances = removed.flat_map(|(_, service)| service.values());
-        instances.map(|it| change(Some(it), None)).collect()
+    pub(super) fn has_service(&self, key: &ServiceKey) -> bool {
+        self.0.contains_key(key)
+    }
+
+    /// The changes that remove a service.
+    pub(super) fn removals(&self, key: &ServiceKey) -> Vec<InstanceChange> {
+        let known = self.0.get(key).into_iter().flat_map(BTreeMap::values);
+        known.map(|it| change(Some(it), None)).collect()
     }
 
     /// The changes that lead to `service`. An unchanged live instance costs one comparison of pointers.
