@@ -161,8 +161,8 @@ impl Entries {
             let removed = differences.removed.iter().map(|key| (key, None));
             for (key, service) in removed.chain(differences.changed.iter().map(|it| (it.key(), Some(it)))) {
                 changed.insert(key.clone());
-                let changes = service.map_or_else(|| self.instances.removals(key), |it| self.instances.changes(it));
-                for InstanceChange { before, after } in changes {
+                let instances = service.map_or_else(|| self.instances.removals(key), |it| self.instances.changes(it));
+                for InstanceChange { before, after } in instances {
                     let records = before.iter().chain(&after).filter(|_| *namespace == *NODES);
                     nodes.extend(records.map(|it| ServiceId::of(it).node));
                     self.replace(before.as_ref(), after.as_ref(), self.built_at, now);

@@ -1,6 +1,10 @@
 //! Applies the changes of this member's state to the catalog, in a task that also hands out its states.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+    time::Duration,
+};
 
 use quorate_gateway::Reason;
 use quorate_model::{Clock, InstanceChange, NamespaceName, ReadableServices, Revision, ServiceKey};
@@ -48,6 +52,8 @@ struct Following {
     catalog: Catalog,
     indexed: IndexedServices,
     outdated: Outdated,
+    /// The services that were compared since the last pull, with the revision whose changes they contain already.
+    compared_at: HashMap<ServiceKey, Revision>,
 }
 
 // === impl Follower ===
@@ -62,6 +68,7 @@ impl Follower {
             catalog: Catalog::default(),
             indexed: IndexedServices::default(),
             outdated: Outdated::default(),
+            compared_at: HashMap::new(),
         };
         (registry.tasks()).spawn("eureka-catalog", TaskPolicy::Essential, following.run(received));
         Ok(Self { changes, requests })
@@ -136,11 +143,16 @@ impl Following {
                 }
             }
         }
+        self.compared_at.clear();
     }
 
     /// Registrations and removals are applied in their order, so that deltas contain all of them.
     async fn apply_batch(&mut self, batch: &ChangeBatch) {
         for changes in ServiceChanges::of(batch) {
+            if (self.compared_at.get(changes.service())).is_some_and(|at| batch.revision <= *at) {
+                self.record_removals(&changes).await;
+                continue;
+            }
             if changes.is_of_whole_service() {
                 let len = self.catalog.services.get(changes.service()).copied();
                 let service = (changes.service().clone(), len.unwrap_or(0).max(changes.all().count()));
@@ -161,6 +173,22 @@ impl Following {
             self.indexed.record_change(changes.service(), has_entries);
         }
         self.catalog.revision = batch.revision;
+    }
+
+    /// Adds the removals from before a comparison to the history, because another member may have shown these instances.
+    async fn record_removals(&mut self, changes: &ServiceChanges<'_>) {
+        let removed = changes
+            .single()
+            .filter(|it| it.after.is_none())
+            .filter_map(|it| it.before.as_ref());
+        for instance in removed {
+            let (name, now) = (Name::of(&instance.instance), Some(self.clock.now()));
+            if self.catalog.get(&name, &ReadableServices::All).is_none() {
+                self.catalog.put(instance.clone(), now);
+                self.catalog.remove(&name, instance.key(), now);
+            }
+            consume_budget().await;
+        }
     }
 
     /// Continues with a state whose individual changes are not available, such as a snapshot.
@@ -184,7 +212,7 @@ impl Following {
         catalog.revision = state.revision();
     }
 
-    /// The current state may contain changes that have not been pulled yet. They are applied again before any response.
+    /// The current state may contain changes that have not been pulled yet. The next pull has all of them.
     async fn compare_outdated(&mut self) {
         let (state, mut compared) = (self.changes.catalog(), 0);
         // Each turn can begin with a pass over all services, which must not take most of the time.
@@ -197,6 +225,7 @@ impl Following {
                 consume_budget().await;
             }
             compared += self.compare(&state, &key, service.is_first_state).await.max(1);
+            self.compared_at.insert(key, state.revision());
         }
         self.changes.wait_processed(state.revision()).await;
     }

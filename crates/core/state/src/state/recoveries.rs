@@ -24,8 +24,8 @@ impl State {
     /// Positive numbers whose sum is the other instances that the recovery of an instance changes.
     pub fn changes_of_recovery(&self, key: &InstanceKey) -> impl Iterator<Item = usize> {
         let on_node = self.instances_on_node(key);
-        let of_node = on_node.map(|key| self.changed_in_service(&key).unwrap_or(1));
-        self.changed_in_service(key).into_iter().chain(of_node)
+        let counts = on_node.map(|key| self.changed_in_service(&key).unwrap_or(1));
+        self.changed_in_service(key).into_iter().chain(counts)
     }
 
     /// The size of the service, if the recovery of the instance can end its failover or change the scale of its weights.

@@ -5,11 +5,11 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use quorate_model::{Health, InstanceId, ServiceKey, Verdict};
+use quorate_model::{CheckName, Health, InstanceId, InstanceKey, ServiceKey, Verdict, traffic::CONSUL_KEY};
 use quorate_prober::{CheckTransition, Team};
 use quorate_state::State;
 
-/// A service or a node flaps if it fails again within this time after a recovery. Later, its next recovery is reported.
+/// A service or a node flaps if it fails again within this time after a recovery. No check is withheld for longer.
 const FLAP_WINDOW: Duration = Duration::from_secs(60);
 
 /// The instances that the flaps of a team may change at once: ten services of the largest size.
@@ -17,6 +17,12 @@ const BURST: u32 = 100_000;
 
 /// A team earns the change of another instance in this time, which takes about 5 % of a processor on each member.
 const INSTANCE_INTERVAL: Duration = Duration::from_micros(500);
+
+/// The checks that are withheld at a time, which take about 10 MiB. Further recoveries are reported.
+const WITHHELD_MAX: usize = 65_536;
+
+/// A check that has not repeated its recovery for two of the longest intervals is forgotten.
+const WITHHELD_RETENTION: Duration = Duration::from_secs(2 * 3_600);
 
 /// A service, or the service of the nodes with the id of a node.
 type Subject = (ServiceKey, Option<InstanceId>);
@@ -27,6 +33,8 @@ pub(super) struct FlapDamping {
     recoveries: HashMap<Subject, Recovery>,
     /// When each team has earned all changes of its flaps.
     earned_at: HashMap<Team, Duration>,
+    /// When the first recovery of each check was withheld. A stable check must not wait for a flapping neighbour.
+    withheld_at: HashMap<(InstanceKey, CheckName), Duration>,
     pruned_at: Duration,
 }
 
@@ -50,14 +58,23 @@ impl FlapDamping {
         if changes.peek().is_none() {
             return true;
         }
+        let check = (key.clone(), transition.check.clone());
+        let withheld_at = self.withheld_at.remove(&check).unwrap_or(now);
         let earlier = self.recoveries.get(&subject);
         if earlier.is_some_and(|it| it.has_failed_since && now < it.at + FLAP_WINDOW) {
             let earned_at = self.earned_at.entry(transition.team).or_default();
-            if *earned_at >= now + BURST * INSTANCE_INTERVAL {
+            if *earned_at >= now + BURST * INSTANCE_INTERVAL
+                && now < withheld_at + FLAP_WINDOW
+                && self.withheld_at.len() < WITHHELD_MAX
+                && !may_remove_instance(transition, state)
+            {
+                self.withheld_at.insert(check, withheld_at);
                 return false;
             }
             let count: usize = changes.take(BURST as usize).sum();
-            *earned_at = now.max(*earned_at) + u32::try_from(count).unwrap_or(BURST).min(BURST) * INSTANCE_INTERVAL;
+            let cost = u32::try_from(count).unwrap_or(BURST).min(BURST) * INSTANCE_INTERVAL;
+            // Recoveries that cannot be withheld must not leave a debt for hours.
+            *earned_at = (now.max(*earned_at) + cost).min(now + 2 * BURST * INSTANCE_INTERVAL);
         }
         let recovery = Recovery {
             at: now,
@@ -71,9 +88,21 @@ impl FlapDamping {
         if now >= self.pruned_at + FLAP_WINDOW {
             self.pruned_at = now;
             self.recoveries.retain(|_, it| now < it.at + FLAP_WINDOW);
+            self.withheld_at.retain(|_, at| now < *at + WITHHELD_RETENTION);
             self.earned_at.retain(|_, at| *at > now);
         }
     }
+}
+
+/// Whether a check that stays critical can remove its instance, which a withheld recovery must never cause.
+fn may_remove_instance(transition: &CheckTransition, state: &State) -> bool {
+    state.instance(&transition.key).is_some_and(|instance| {
+        let (checks, metadata) = (instance.spec().checks(), instance.spec().metadata());
+        let index = checks.iter().position(|it| it.name == transition.check);
+        // Below feature level 3, the Consul API has stored that time in its attributes.
+        index.is_some_and(|index| checks.options(index).remove_after.is_some())
+            || !checks.has_options() && metadata.iter().any(|(key, _)| key.as_str() == CONSUL_KEY)
+    })
 }
 
 fn is_recovery(transition: &CheckTransition, state: &State) -> bool {

@@ -2,8 +2,8 @@
 
 use quorate_consensus::{Applied, ReadIndexError};
 use quorate_model::{
-    Check, CheckOutput, Endpoint, Generation, InstanceKey, InstanceSpec, Lifetime, Metadata, Probe, SpecParts,
-    Takeover, Verdict, Weight,
+    Check, CheckOptions, CheckOutput, Checks, Endpoint, Generation, InstanceKey, InstanceSpec, Lifetime, Metadata,
+    Probe, RemoveAfter, SpecParts, Takeover, Verdict, Weight,
 };
 use quorate_state::{Mutation, Outcome};
 use tokio::{runtime::Handle, sync::mpsc::UnboundedReceiver};
@@ -146,6 +146,15 @@ fn node() -> InstanceKey {
     }
 }
 
+/// Also adds a check without a result, so the weight is not in effect.
+fn set_large_weight(parts: &mut SpecParts, remove_after: Option<RemoveAfter>) {
+    parts.weight = Weight::new(65_535);
+    parts.metadata = Metadata::parse([("quorate.weights", "100000/100000")]).unwrap();
+    let mut options = CheckOptions::default();
+    options.remove_after = remove_after;
+    parts.checks = Checks::with_options(vec![(Check::new("alive".parse().unwrap(), Probe::Tcp), options)]).unwrap();
+}
+
 fn report_count(command: &Command) -> (u64, usize) {
     let Command::ReportChecks {
         probers,
@@ -236,14 +245,7 @@ async fn only_repeated_recoveries_that_change_a_whole_service_are_withheld() {
     let mut rig = Rig::start();
     let (large, ordinary) = (transition(0, 7).key, transition(1, 7).key);
     rig.register(instances(4_999), |_| {});
-    // Its check has no result, so its weight is not in effect.
-    rig.register([large.clone()], |parts| {
-        parts.weight = Weight::new(65_535);
-        parts.metadata = Metadata::parse([("quorate.weights", "100000/100000")]).unwrap();
-        parts.checks = vec![Check::new("alive".parse().unwrap(), Probe::Tcp)]
-            .try_into()
-            .unwrap();
-    });
+    rig.register([large.clone()], |it| set_large_weight(it, None));
     // The first recovery, the burst, and what the team earns meanwhile.
     assert_eq!(rig.flap(&large).await, 1 + 20 + 1);
     assert_eq!(rig.flap(&ordinary).await, 60);
@@ -252,6 +254,31 @@ async fn only_repeated_recoveries_that_change_a_whole_service_are_withheld() {
     assert!(rig.flap(&large).await < 5);
     sleep(Duration::from_secs(3)).await;
     assert!(rig.is_proposed(&large, Verdict::Passing, None).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn stable_check_waits_for_a_flapping_neighbour_for_a_minute_at_most() {
+    let mut rig = Rig::start();
+    let (flapping, stable) = (transition(0, 7).key, transition(5_000, 7).key);
+    rig.register(instances(4_999), |_| {});
+    rig.register([flapping.clone(), stable.clone()], |it| set_large_weight(it, None));
+    rig.flap(&flapping).await;
+    for expected in [false, false, true] {
+        assert_eq!(rig.is_proposed(&stable, Verdict::Passing, None).await, expected);
+        sleep(Duration::from_secs(30)).await;
+        assert!(rig.flap(&flapping).await < 20);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn check_that_can_remove_its_instance_is_never_withheld() {
+    let mut rig = Rig::start();
+    let large = transition(0, 7).key;
+    rig.register(instances(4_999), |_| {});
+    rig.register([large.clone()], |it| {
+        set_large_weight(it, RemoveAfter::from_ms(60_000).ok());
+    });
+    assert_eq!(rig.flap(&large).await, 60);
 }
 
 #[tokio::test(start_paused = true)]
