@@ -8,6 +8,7 @@ use std::{ops::Bound, sync::Arc};
 use imbl::{OrdMap, ordmap::DiffItem};
 use quorate_model::{
     EffectiveState, Instance, InstanceId, InstanceKey, NamespaceName, ServiceKey, ServiceName, Version, limits,
+    traffic::Traffic,
 };
 
 use crate::{Limit, Rejection, Usage, spelling};
@@ -170,6 +171,14 @@ impl Service {
         } else {
             self.usage - usage
         };
+        self.count_traffic(instance, sign);
+        if let Some(version) = instance.version() {
+            self.versions.add(version, sign);
+        }
+    }
+
+    /// The part of [`Self::count`] that depends on the health of the instance.
+    fn count_traffic(&mut self, instance: &Instance, sign: isize) {
         let add = |count: &mut usize, applies: bool| *count = count.saturating_add_signed(sign * isize::from(applies));
         let (state, has_port) = (EffectiveState::of(instance), instance.main_endpoint().is_some());
         let is_local_and_live = !instance.is_standby() && instance.lapse().is_none();
@@ -182,9 +191,6 @@ impl Service {
         add(&mut self.demoted, instance.traffic().is_demoted);
         add(&mut self.standby, instance.is_standby());
         add(&mut self.standby_with_port, instance.is_standby() && has_port);
-        if let Some(version) = instance.version() {
-            self.versions.add(version, sign);
-        }
     }
 }
 
@@ -352,6 +358,37 @@ impl Catalog {
             None => self.instance_count += 1,
         }
         (instance, previous)
+    }
+
+    /// Gives instances of one service another traffic with the same version. Calls `replaced` with the old and the new
+    /// value of each instance that changes.
+    pub(crate) fn replace_traffic(
+        &mut self,
+        keys: &[&InstanceKey],
+        traffic_of: impl Fn(&Instance) -> Traffic,
+        mut replaced: impl FnMut(Arc<Instance>, Arc<Instance>),
+    ) {
+        let Some(service) = keys.first().and_then(|key| self.services.get_mut(&key.service_key())) else {
+            return;
+        };
+        let changed = |instance: &Instance| Some(traffic_of(instance)).filter(|it| it != instance.traffic());
+        // Readers recognize an unchanged service by its address.
+        let Some(first) = (keys.iter()).position(|key| service.get(&key.id).is_some_and(|it| changed(it).is_some()))
+        else {
+            return;
+        };
+        let service = Arc::make_mut(service);
+        for key in &keys[first..] {
+            if let Some(stored) = service.instances.get_mut(&key.id)
+                && let Some(traffic) = changed(stored)
+            {
+                let instance = Arc::new(Instance::clone(stored).with_traffic(traffic));
+                let previous = std::mem::replace(stored, Arc::clone(&instance));
+                service.count_traffic(&previous, -1);
+                service.count_traffic(&instance, 1);
+                replaced(previous, instance);
+            }
+        }
     }
 
     /// Removes an instance, and its service if that was the last instance.

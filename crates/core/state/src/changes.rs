@@ -1,6 +1,8 @@
 //! Computes the changes of an entry for watchers from its events. Overrides, guards and failovers also change the
 //! effective state of instances that have no event.
 
+mod failover_budget;
+
 use std::{
     cell::OnceCell,
     collections::{BTreeMap, BTreeSet},
@@ -9,15 +11,16 @@ use std::{
 
 use imbl::ordmap::DiffItem;
 use quorate_model::{
-    AnyOverrideTarget, Changes, GuardChange, GuardNotice, GuardScope, Instance, InstanceChange, InstanceKey,
-    OverrideTarget, ResolvedInstance, Resync, ServiceKey, WatchScope,
+    AnyOverrideTarget, Changes, FeatureLevel, GuardChange, GuardNotice, GuardScope, Instance, InstanceChange,
+    InstanceKey, OverrideTarget, ResolvedInstance, Resync, ServiceKey, WatchScope,
     envelope::DecodeError,
     keys::{KeyVersion, Operation},
 };
 
+pub(crate) use self::failover_budget::FailoverBudget;
 use crate::{
     Command, EffectiveStates, EntryPosition, Event, Guard, Outcome, Service, State, applied_entry::AppliedEntry,
-    guards::scopes_of,
+    event::changed_services, guards::scopes_of,
 };
 
 /// Maximum number of instances that one override or guard changes one by one. Finding them delays the next entry, and
@@ -90,8 +93,7 @@ impl State {
         let needs_clone = self.raised_guard_count() > 0 || self.has_fallbacks() || command.affects_other_instances();
         let before = needs_clone.then(|| self.clone());
         let scales = self.scales().clone();
-        let (outcome, mut events) = self.apply_from(at, &command, author.sender);
-        let before = before.or_else(|| (scales != *self.scales()).then(|| self.instances_before(&events, scales)));
+        let (outcome, mut events) = self.apply_unsettled(at, &command, author.sender);
         let mut keys = Vec::new();
         events.retain(|event| {
             let Event::Key(version) = event else { return true };
@@ -99,6 +101,11 @@ impl State {
             false
         });
         keys.sort_by(|one, other| one.key().cmp(other.key()));
+        // Undoing the events that a large node adds would cost as much as causing them.
+        let (unsettled, own_events) = (self.catalog().clone(), events.len());
+        self.settle_traffic(&mut events);
+        let undo = |after: &Self| after.instances_before(unsettled.clone(), &events[..own_events], scales.clone());
+        let before = before.or_else(|| (scales != *self.scales()).then(|| undo(self)));
         let is_purge = |operation: &Operation| matches!(operation, Operation::Purge(_));
         let keys = KeyChanges {
             versions: keys,
@@ -106,14 +113,17 @@ impl State {
             has_purged: !matches!(outcome, Outcome::Rejected(_))
                 && matches!(&command, Command::WriteKeys(write) if write.transaction.operations.iter().any(is_purge)),
         };
-        let changes = changes(before.as_ref(), self, &events);
+        let mut budget = *self.failover_budget_mut();
+        budget.begin_entry(self.log_time());
+        let changes = changes(before.as_ref(), self, &events, &mut budget);
+        *self.failover_budget_mut() = budget;
         if let Some(entry) = entry {
             entry.author = author;
             entry.token = token;
             entry.command = (!matches!(outcome, Outcome::Rejected(_))).then_some(command);
             entry.overrides = events.iter().filter_map(Event::override_change).collect();
             if !changes.anew.is_empty() {
-                let before = before.unwrap_or_else(|| self.instances_before(&events, self.scales().clone()));
+                let before = before.unwrap_or_else(|| undo(self));
                 entry.states = Some(Box::new((before, self.clone())));
             }
         }
@@ -123,9 +133,29 @@ impl State {
 
 /// Computes what changed between two states. Needs `before` only if overrides, guards or scales have changed, or if
 /// there are standby copies or confined guards.
-fn changes(before: Option<&State>, after: &State, events: &[Event]) -> Changes {
+fn changes(before: Option<&State>, after: &State, events: &[Event], budget: &mut FailoverBudget) -> Changes {
+    if events.len() <= INSTANCE_CHANGES_MAX {
+        return listed_changes(before, after, events, budget);
+    }
+    // Only nodes and a new feature level cause so many events.
+    let others = events.iter().filter(|event| event.instance_key().is_none());
+    let mut changes = listed_changes(before, after, &others.cloned().collect::<Vec<_>>(), budget);
+    let listed = std::mem::take(&mut changes.instances);
+    let mut services = BTreeSet::new();
+    for service in changed_services(events).chain(listed.iter().map(|it| it.key().service_key())) {
+        services.insert(service);
+        if services.len() > RESYNCED_SERVICES_MAX {
+            changes.anew = vec![Resync::All];
+            return changes;
+        }
+    }
+    (changes.anew).extend(services.into_iter().map(|it| Resync::Scope(WatchScope::Service(it))));
+    changes
+}
+
+fn listed_changes(before: Option<&State>, after: &State, events: &[Event], budget: &mut FailoverBudget) -> Changes {
     let is_of_instance = |event: &Event| event.instance_key().is_some();
-    let mut changes = match before {
+    match before {
         Some(before)
             if before.has_fallbacks()
                 || after.has_fallbacks()
@@ -133,23 +163,10 @@ fn changes(before: Option<&State>, after: &State, events: &[Event]) -> Changes {
                 || before.scales() != after.scales()
                 || !events.iter().all(is_of_instance) =>
         {
-            indirect_changes(before, after, events)
+            indirect_changes(before, after, events, budget)
         }
         Some(_) | None => instance_changes(after, events),
-    };
-    // Only nodes and a new feature level cause so many events.
-    if events.len() > INSTANCE_CHANGES_MAX {
-        let instances = std::mem::take(&mut changes.instances);
-        let services: BTreeSet<_> = instances.iter().map(|it| it.key().service_key()).collect();
-        if services.len() > RESYNCED_SERVICES_MAX {
-            changes.anew = vec![Resync::All];
-        } else {
-            changes
-                .anew
-                .extend(services.into_iter().map(|it| Resync::Scope(WatchScope::Service(it))));
-        }
     }
-    changes
 }
 
 /// Changes of an entry with events about instances only: overrides and guards are the same as before.
@@ -177,14 +194,14 @@ fn instance_changes(after: &State, events: &[Event]) -> Changes {
 }
 
 /// Changes of an entry that may affect instances without an event: compares all affected instances in both states.
-fn indirect_changes(before: &State, after: &State, events: &[Event]) -> Changes {
+fn indirect_changes(before: &State, after: &State, events: &[Event], budget: &mut FailoverBudget) -> Changes {
     let mut affected = AffectedInstances::new(before, after);
     let mut guards = Vec::new();
     for event in events {
         affected.add_event(event);
         guards.extend(guard_change(&affected, event));
     }
-    affected.add_failovers();
+    affected.add_failovers(budget);
     for change in before.scales().diff(after.scales()) {
         let (DiffItem::Add(key, _) | DiffItem::Remove(key, _) | DiffItem::Update { new: (key, _), .. }) = change;
         affected.scan(WatchScope::Service(key.clone()), |_| true);
@@ -296,7 +313,7 @@ impl<'a> AffectedInstances<'a> {
 
     /// Adds the standby copies and the lapsed instances of the services that other instances serve now. Such a service
     /// has an affected instance already.
-    fn add_failovers(&mut self) {
+    fn add_failovers(&mut self, budget: &mut FailoverBudget) {
         let (before, after) = (self.before, self.after);
         if !before.has_fallbacks() && !after.has_fallbacks() {
             return;
@@ -304,10 +321,15 @@ impl<'a> AffectedInstances<'a> {
         let mut services: Vec<ServiceKey> = self.keys.iter().map(InstanceKey::service_key).collect();
         services.dedup();
         for service in services {
-            if before.effective_states(&service).failover() != after.effective_states(&service).failover() {
-                self.scan(WatchScope::Service(service), |instance| {
-                    instance.is_standby() || instance.lapse().is_some()
-                });
+            if before.effective_states(&service).failover() == after.effective_states(&service).failover() {
+                continue;
+            }
+            let len = after.catalog().service(&service).map_or(0, |it| it.len());
+            let scope = WatchScope::Service(service);
+            if after.feature_level() >= FeatureLevel::TRAFFIC || budget.admits(len) {
+                self.scan(scope, |instance| instance.is_standby() || instance.lapse().is_some());
+            } else {
+                self.resync.push(Resync::Scope(scope));
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_model::{AnyOverrideTarget, GuardScope, Instance, InstanceKey, Override, keys::KeyVersion};
+use quorate_model::{AnyOverrideTarget, GuardScope, Instance, InstanceKey, Override, ServiceKey, keys::KeyVersion};
 
 use crate::{Guard, applied_entry::OverrideChange};
 
@@ -47,6 +47,16 @@ pub enum Event {
     },
     /// A key was written or deleted.
     Key(KeyVersion),
+}
+
+/// The services of the changed instances, once for each run of events of the same service.
+pub(crate) fn changed_services(events: &[Event]) -> impl Iterator<Item = ServiceKey> {
+    let mut last: Option<&InstanceKey> = None;
+    events.iter().filter_map(Event::instance_key).filter_map(move |key| {
+        let is_repeated =
+            (last.replace(key)).is_some_and(|it| it.service == key.service && it.namespace == key.namespace);
+        (!is_repeated).then(|| key.service_key())
+    })
 }
 
 // === impl Event ===

@@ -31,6 +31,7 @@ use crate::{
     applied_entry::{Author, KeyChange},
     apply,
     catalog::Catalog,
+    changes::FailoverBudget,
     check_deadlines::CheckDeadlines,
     failed_probes::FailedProbes,
     guards::{AgingCursor, Guards},
@@ -128,6 +129,7 @@ pub struct State {
     sender_token: Option<TokenId>,
     /// The keys that the current entry has changed, if it is observed. Absent between entries.
     changed_keys: Option<Vec<KeyChange>>,
+    failover_budget: FailoverBudget,
     /// Without the keys, which have their own.
     hash: StateHash,
 }
@@ -183,6 +185,18 @@ impl State {
         command: &Command,
         sender: Option<Sender>,
     ) -> (Outcome, Vec<Event>) {
+        let (outcome, mut events) = self.apply_unsettled(at, command, sender);
+        self.settle_traffic(&mut events);
+        (outcome, events)
+    }
+
+    /// The first part of an entry. [`State::settle_traffic`] has to follow.
+    pub(crate) fn apply_unsettled(
+        &mut self,
+        at: EntryPosition,
+        command: &Command,
+        sender: Option<Sender>,
+    ) -> (Outcome, Vec<Event>) {
         self.begin_entry(at);
         let sender = sender.filter(|_| self.feature_level >= FeatureLevel::SENDERS);
         self.sender_token = match sender {
@@ -194,7 +208,6 @@ impl State {
         match applied {
             Ok((outcome, mut events)) => {
                 apply::end_failed_sessions(self, command, &mut events);
-                self.settle_traffic(&mut events);
                 (outcome, events)
             }
             Err(rejection) => (Outcome::Rejected(rejection), Vec::new()),
@@ -265,6 +278,10 @@ impl State {
     /// The token towards which the objects count that the current entry creates.
     pub(crate) fn sender_token(&self) -> Option<TokenId> {
         self.sender_token
+    }
+
+    pub(crate) fn failover_budget_mut(&mut self) -> &mut FailoverBudget {
+        &mut self.failover_budget
     }
 
     fn begin_entry(&mut self, at: EntryPosition) {

@@ -49,23 +49,22 @@ pub(crate) fn needed_scale(instance: &Instance) -> Scale {
 impl TrafficIndex {
     pub(crate) fn derive(&self, instance: &Instance, level: FeatureLevel) -> Traffic {
         let stated = stated::traffic(instance, level);
-        if self.impaired.is_empty() {
-            return stated;
+        if !self.impaired.is_empty()
+            && let Some(node) = node(instance)
+        {
+            return self.complete_on(&node, instance, stated);
         }
-        self.complete(instance, stated)
+        stated
     }
 
-    /// Replaces the effect of the node.
-    pub(crate) fn complete(&self, instance: &Instance, mut traffic: Traffic) -> Traffic {
+    /// Replaces the effect of the node that an instance is on.
+    pub(crate) fn complete_on(&self, node: &InstanceId, instance: &Instance, mut traffic: Traffic) -> Traffic {
         if matches!(
             traffic.impairment,
             None | Some(Impairment::NodeWarns | Impairment::NodeFails)
         ) {
-            traffic.impairment = node(instance).and_then(|node| {
-                self.impaired
-                    .get(self.worst_spelling(&node, instance)?)?
-                    .effect_on(instance)
-            });
+            let record = self.worst_spelling(node, instance);
+            traffic.impairment = record.and_then(|id| self.impaired.get(id)?.effect_on(instance));
         }
         traffic
     }
@@ -131,6 +130,21 @@ impl TrafficIndex {
                 self.spellings.insert(name, ids);
             }
         }
+        self.count_oversized(before, after);
+        if let Some(placements) = &mut self.placements.0 {
+            let [old, new] = [before, after].map(|instance| placement(instance?));
+            if old != new {
+                drop(old.and_then(|old| placements.remove(&old)));
+                placements.extend(new);
+            }
+        }
+    }
+
+    /// The part of [`Self::update`] that depends on the health of the instance.
+    pub(crate) fn count_oversized(&mut self, before: Option<&Instance>, after: Option<&Instance>) {
+        if before.map(needed_scale) == after.map(needed_scale) {
+            return;
+        }
         let oversized = |instance: &Instance| {
             let scale = needed_scale(instance);
             (scale != Scale::Fine).then(|| (instance.key().service_key(), scale))
@@ -142,13 +156,6 @@ impl TrafficIndex {
             && let Some(count @ 2..) = self.oversized.remove(&entry)
         {
             self.oversized.insert(entry, count - 1);
-        }
-        if let Some(placements) = &mut self.placements.0 {
-            let [old, new] = [before, after].map(|instance| placement(instance?));
-            if old != new {
-                drop(old.and_then(|old| placements.remove(&old)));
-                placements.extend(new);
-            }
         }
     }
 

@@ -8,7 +8,7 @@ mod instances;
 mod keys;
 mod services;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use std::borrow::Cow;
 

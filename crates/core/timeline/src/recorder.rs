@@ -30,6 +30,10 @@ const INTERVAL: Duration = Duration::from_millis(100);
 /// The estimated memory of the queue: some 200,000 encoded events.
 const QUEUE_BYTES_MAX: usize = 32 << 20;
 
+/// The room for entries whose services have to be compared. Such entries can arrive much faster than they are recorded,
+/// and must leave room for the batches of other teams.
+const COMPARED_BYTES_MAX: usize = QUEUE_BYTES_MAX / 4 * 3;
+
 /// Further room for cheap entries, so that the costly entries of one team cause no gap for the others.
 const RESERVE_BYTES: usize = 16 << 20;
 
@@ -164,7 +168,9 @@ impl EntryObserver for Recorder {
             queue.skipped = Some(entry.revision);
             return;
         }
-        if before >= QUEUE_BYTES_MAX && cost(&entry) > CHEAP_BYTES_MAX {
+        let is_of_service = |scope: &Resync| matches!(scope, Resync::Scope(WatchScope::Service(_)));
+        let is_compared = entry.states.is_some() && entry.changes.anew.iter().all(is_of_service);
+        if is_compared && before >= COMPARED_BYTES_MAX || before >= QUEUE_BYTES_MAX && cost(&entry) > CHEAP_BYTES_MAX {
             omit_instances(&mut entry);
         }
         self.enqueue(&mut queue, entry);

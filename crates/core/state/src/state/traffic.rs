@@ -3,13 +3,15 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use quorate_model::{
-    FeatureLevel, GuardScope, Instance, InstanceId, InstanceKey, OverrideKind, ServiceKey,
+    FeatureLevel, GuardScope, Instance, InstanceId, OverrideKind, ServiceKey,
     traffic::{NodeHealth, Scale, Traffic},
 };
 
 use super::State;
 use crate::{
     EffectiveStates, Event,
+    catalog::Catalog,
+    event::changed_services,
     traffic::{self, NODES, Scales, host_of, needed_scale},
 };
 
@@ -39,10 +41,11 @@ impl State {
         &self.traffic.scales
     }
 
-    /// A view with the instances and the scales from before the `events`. Its indexes and its hash are not valid.
-    pub(crate) fn instances_before(&self, events: &[Event], scales: Scales) -> Self {
+    /// A view with the instances from before the `events` that have led to `catalog`. Its indexes and its hash are not
+    /// valid.
+    pub(crate) fn instances_before(&self, catalog: Catalog, events: &[Event], scales: Scales) -> Self {
         let mut before = self.clone();
-        before.traffic.scales = scales;
+        (before.catalog, before.traffic.scales) = (catalog, scales);
         for event in events.iter().rev() {
             if let Some(previous) = event.instance_before() {
                 before.catalog.put(Instance::clone(previous));
@@ -54,7 +57,7 @@ impl State {
     }
 
     /// Ends an entry: adds an event for each instance whose node the `events` change, and updates the scales.
-    pub(super) fn settle_traffic(&mut self, events: &mut Vec<Event>) {
+    pub(crate) fn settle_traffic(&mut self, events: &mut Vec<Event>) {
         if self.feature_level < FeatureLevel::TRAFFIC {
             return;
         }
@@ -130,18 +133,34 @@ impl State {
             self.traffic.settle_spellings(host);
         }
         for node in changed.union(&hosts) {
-            let keys: Vec<_> = self.traffic.instances_on(node).cloned().collect();
-            for key in keys {
-                events.extend(self.instance(&key).and_then(|instance| self.derive_again(&instance)));
-            }
+            self.settle_instances_on(node, events);
+        }
+    }
+
+    /// A node can have any number of instances, so this parses no metadata, and looks each service up once. Of all
+    /// indexes, only the numbers of large weights depend on the health of an instance.
+    fn settle_instances_on(&mut self, node: &InstanceId, events: &mut Vec<Event>) {
+        let index = self.traffic.clone();
+        let keys: Vec<_> = index.instances_on(node).collect();
+        events.reserve(keys.len());
+        for keys in keys.chunk_by(|one, next| one.service == next.service) {
+            self.catalog.replace_traffic(
+                keys,
+                |instance| index.complete_on(node, instance, instance.traffic().clone()),
+                |previous, instance| {
+                    self.traffic.count_oversized(Some(&previous), Some(&instance));
+                    let previous = Some(previous);
+                    events.push(Event::Put { instance, previous });
+                },
+            );
         }
     }
 
     /// The services whose scale the events may change. Overrides and guards have no events for their instances.
     fn services_of(&self, events: &[Event]) -> BTreeSet<ServiceKey> {
-        let (mut services, mut namespaces, mut affects_all) = (BTreeSet::new(), BTreeSet::new(), false);
+        let mut services: BTreeSet<_> = changed_services(events).collect();
+        let (mut namespaces, mut affects_all) = (BTreeSet::new(), false);
         for event in events {
-            services.extend(event.instance_key().map(InstanceKey::service_key));
             if let Some(target) = event.override_target() {
                 match target.service_key() {
                     Some(service) => services.insert(service),
@@ -190,11 +209,6 @@ impl State {
             }
         }
         (scale != Scale::Fine).then_some(scale)
-    }
-
-    /// Parses no metadata, because one entry may affect thousands of instances.
-    fn derive_again(&mut self, current: &Instance) -> Option<Event> {
-        self.replace_traffic(current, self.traffic.complete(current, current.traffic().clone()))
     }
 
     /// The stored instance stays the same, including its revision, so conditional writes of its owner still succeed.

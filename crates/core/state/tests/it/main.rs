@@ -33,6 +33,7 @@ mod queries;
 mod quotas;
 mod reserves;
 mod restored;
+mod resyncs;
 mod samples;
 mod snapshots;
 mod traffic;

@@ -2,7 +2,7 @@
 
 #[expect(dead_code, reason = "the tests of the state machine use the other samples")]
 #[path = "../../../state/tests/it/samples.rs"]
-mod samples;
+pub(crate) mod samples;
 mod undo;
 
 use quorate_model::{
