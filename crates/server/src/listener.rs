@@ -52,6 +52,11 @@ const SEND_TIMEOUT_MS: u32 = 60_000;
 #[cfg(target_os = "linux")]
 const UNSENT_LEN_MAX: u32 = 32 << 10;
 
+/// The connections that wait to be accepted, which is the default limit of Linux. With the 128 of the standard library,
+/// a fleet that connects at once makes further clients repeat their attempts after a second or more.
+#[cfg(target_os = "linux")]
+const LISTEN_QUEUE_MAX: i32 = 4_096;
+
 /// Accepts connections. Injected, so that a simulated node can use a simulated network.
 pub trait Listener: fmt::Debug + Send + 'static {
     /// Waits for the next connection, and returns it with its source address. Cancel-safe: no connection is lost if the
@@ -102,6 +107,8 @@ impl BoundTcpListener {
     pub fn bind(address: SocketAddr, flag: &'static str, runtime: &Handle) -> Result<Self, BindError> {
         let failed = |error| BindError::new(address, flag, &error);
         let listener = BoundListener::bind(address).map_err(failed)?;
+        #[cfg(target_os = "linux")]
+        (socket2::SockRef::from(&listener).listen(LISTEN_QUEUE_MAX)).map_err(failed)?;
         listener.set_nonblocking(true).map_err(failed)?;
         // Tokio registers the socket with the current runtime.
         let _entered = runtime.enter();
@@ -251,6 +258,17 @@ mod tests {
              (--listen-peer)"
         );
         assert_eq!(error.to_string(), expected);
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn burst_of_connections_is_established_before_any_is_accepted() {
+        let (_listener, address) = bound_listener();
+        for number in 0..500 {
+            // A closed connection keeps its place in the queue.
+            let connected = std::net::TcpStream::connect_timeout(&address, std::time::Duration::from_secs(10));
+            assert!(connected.is_ok(), "connection {number}: {connected:?}");
+        }
     }
 
     #[tokio::test]
