@@ -84,6 +84,16 @@ impl Format {
 // === impl Batch ===
 
 impl Batch {
+    /// The batch that a watcher of all instances receives, for the tests of indexes.
+    #[doc(hidden)]
+    pub fn of_changes(revision: Revision, changes: Vec<InstanceChange>) -> Self {
+        let item = |change: InstanceChange| match change.after {
+            Some(_) => Item::Put(Arc::new(SharedChange::new(change))),
+            None => Item::Deleted(Arc::new(SharedChange::new(change))),
+        };
+        Self::new(Epoch::ZERO, revision, changes.into_iter().map(item).collect())
+    }
+
     pub(crate) fn new(epoch: Epoch, revision: Revision, items: Vec<Item>) -> Self {
         Self {
             epoch,

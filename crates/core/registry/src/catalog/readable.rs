@@ -102,6 +102,12 @@ impl CallerRegistry {
 // === impl ReadableCatalog ===
 
 impl ReadableCatalog {
+    /// All services of a state, for the tests of indexes.
+    #[doc(hidden)]
+    pub fn of_state(state: State) -> Self {
+        Self::new(Arc::new(state), Grants::Everything)
+    }
+
     pub(crate) fn new(state: Arc<State>, grants: Grants) -> Self {
         let readable = grants.readable();
         Self {

@@ -1,0 +1,83 @@
+//! Comparisons that are ahead of the pulled changes, with a real state machine.
+
+#[expect(dead_code, reason = "the tests of the state machine use the other samples")]
+#[path = "../../../../../core/state/tests/it/samples.rs"]
+mod samples;
+
+use quorate_model::{CopyChange, FeatureLevel, Origin};
+use quorate_state::{Command, CopyWrite, CopyWriter, State};
+
+use self::samples::{Node, deregister, key, parts, position, register, spec, web};
+use super::*;
+
+/// More than an index applies one by one.
+const COPIES: usize = 300;
+
+#[derive(Debug)]
+struct StoppedClock;
+
+impl Clock for StoppedClock {
+    fn now(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    fn wall_ms(&self) -> u64 {
+        1_000
+    }
+}
+
+fn apply_to(state: &mut State, command: &Command) -> Arc<ChangeBatch> {
+    let at = position(state.applied().get() + 1);
+    let (_, changes, _) = state.apply_with_changes(at, &command.encode().unwrap()).unwrap();
+    Arc::new(ChangeBatch::of_changes(state.revision(), changes.instances))
+}
+
+fn standby_copies(numbers: std::ops::Range<usize>) -> Command {
+    let copy = |number| CopyChange::put(web().service, key(&format!("east.{number}")).id, spec(parts(80)));
+    Command::WriteCopies(Box::new(CopyWrite {
+        writer: CopyWriter::Unnamed,
+        origin: Origin::new("east".parse().unwrap(), true),
+        namespace: web().namespace,
+        changes: numbers.map(copy).collect(),
+        written_at_ms: 1_000,
+    }))
+}
+
+/// The ids of the instances that get traffic.
+fn serving(index: &Index) -> Vec<String> {
+    let entries = index.catalog().visible(&ReadableServices::All);
+    let serving = entries.filter(|entry| entry.instance.gets_traffic());
+    serving.map(|entry| entry.key().id.to_string()).collect()
+}
+
+#[tokio::test]
+async fn change_before_a_compared_failover_is_not_replayed() {
+    let mut state = Node::at_level(FeatureLevel::NEWEST).state;
+    let local = |id| register(id, spec(parts(80)));
+    for command in [
+        standby_copies(0..150),
+        standby_copies(150..COPIES),
+        local("a"),
+        local("b"),
+    ] {
+        apply_to(&mut state, &command);
+    }
+    let mut index = Index::new(Arc::new(StoppedClock));
+    let first = CatalogChange::Replaced(ReadableCatalog::of_state(state.clone()));
+    index.apply_pulled(vec![first]).await;
+
+    // Only the second and the third entry change the whole service.
+    let ahead = [deregister("a", None), deregister("b", None), local("a")].map(|it| apply_to(&mut state, &it));
+    index.compare_outdated(&ReadableCatalog::of_state(state.clone())).await;
+    assert_eq!(serving(&index), ["a"]);
+    index.apply_pulled(vec![CatalogChange::Batches(ahead.into())]).await;
+    assert_eq!(serving(&index), ["a"]);
+    assert!(index.outdated().is_empty());
+
+    // A later failover shows only as a whole.
+    let later = apply_to(&mut state, &deregister("a", None));
+    index.apply_pulled(vec![CatalogChange::Batches(vec![later])]).await;
+    assert_eq!(serving(&index), ["a"]);
+    index.compare_outdated(&ReadableCatalog::of_state(state)).await;
+    assert_eq!(serving(&index).len(), COPIES);
+}
