@@ -363,6 +363,9 @@ fn transition(
     assignment: Revision,
     now: Duration,
 ) -> Option<CheckTransition> {
+    if result.verdict == Verdict::Critical || !state.streak.ends_with_success() {
+        state.passes_since = now;
+    }
     let verdict = state.streak.add(result.verdict, state.target().check().pace)?;
     if verdict == Verdict::Critical && state.is_failure_deferred(now) {
         return None;
@@ -378,6 +381,7 @@ fn transition(
         assignment,
         verdict,
         output: result.output,
+        passes_for: now.saturating_sub(state.passes_since),
         team: target.team,
     };
     state.reported = Some((verdict, now));

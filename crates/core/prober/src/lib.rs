@@ -88,6 +88,8 @@ pub struct CheckTransition {
     pub verdict: Verdict,
     /// The output of the last probe.
     pub output: CheckOutput,
+    /// The time for which no probe has failed.
+    pub passes_for: Duration,
     /// The team of the service.
     pub team: Team,
 }

@@ -51,6 +51,8 @@ pub(crate) struct TargetState {
     pub(crate) unanswered: Option<Duration>,
     /// Whether the target already has its own random offset in the interval.
     pub(crate) is_spread: bool,
+    /// The time of the first probe after the last failure.
+    pub(crate) passes_since: Duration,
     /// The verdict that was reported last, and when, until the state contains it.
     pub(crate) reported: Option<(Verdict, Duration)>,
 }
@@ -114,6 +116,7 @@ impl TargetState {
             was_interrupted: false,
             unanswered: None,
             is_spread: false,
+            passes_since: Duration::ZERO,
             reported: None,
         }
     }

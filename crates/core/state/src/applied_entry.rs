@@ -71,6 +71,8 @@ pub struct AppliedEntry {
     /// The states before and after the entry, if `changes.anew` is not empty. Only the instances and their effective
     /// states may be read from the first.
     pub states: Option<Box<(State, State)>>,
+    /// Whether the entry has replaced too many instances to list them. `states` then retains both values of each.
+    pub has_unlisted_events: bool,
     /// Present in the first entry of a leader.
     pub leader: Option<Box<LeaderChange>>,
     /// Present if the entry changes the membership.

@@ -1,8 +1,6 @@
 //! Computes the changes of an entry for watchers from its events. Overrides, guards and failovers also change the
 //! effective state of instances that have no event.
 
-mod failover_budget;
-
 use std::{
     cell::OnceCell,
     collections::{BTreeMap, BTreeSet},
@@ -11,13 +9,12 @@ use std::{
 
 use imbl::ordmap::DiffItem;
 use quorate_model::{
-    AnyOverrideTarget, Changes, FeatureLevel, GuardChange, GuardNotice, GuardScope, Instance, InstanceChange,
-    InstanceKey, OverrideTarget, ResolvedInstance, Resync, ServiceKey, WatchScope,
+    AnyOverrideTarget, Changes, GuardChange, GuardNotice, GuardScope, Instance, InstanceChange, InstanceKey,
+    OverrideTarget, ResolvedInstance, Resync, ServiceKey, WatchScope,
     envelope::DecodeError,
     keys::{KeyVersion, Operation},
 };
 
-pub(crate) use self::failover_budget::FailoverBudget;
 use crate::{
     Command, EffectiveStates, EntryPosition, Event, Guard, Outcome, Service, State, applied_entry::AppliedEntry,
     event::changed_services, guards::scopes_of,
@@ -30,9 +27,6 @@ const INSTANCE_CHANGES_MAX: usize = 16_384;
 /// Maximum number of instances that are scanned for all overrides and guards of one entry, in the states before and
 /// after it together. That takes some ten milliseconds, in which the member applies nothing else.
 const SCANNED_MAX: usize = 8 * INSTANCE_CHANGES_MAX;
-
-/// Maximum number of services whose watchers resync one by one: the hub compares each service with each topic.
-const RESYNCED_SERVICES_MAX: usize = 1_024;
 
 /// The instances that an entry may have changed.
 #[derive(Debug)]
@@ -113,15 +107,13 @@ impl State {
             has_purged: !matches!(outcome, Outcome::Rejected(_))
                 && matches!(&command, Command::WriteKeys(write) if write.transaction.operations.iter().any(is_purge)),
         };
-        let mut budget = *self.failover_budget_mut();
-        budget.begin_entry(self.log_time());
-        let changes = changes(before.as_ref(), self, &events, &mut budget);
-        *self.failover_budget_mut() = budget;
+        let changes = changes(before.as_ref(), self, &events);
         if let Some(entry) = entry {
             entry.author = author;
             entry.token = token;
             entry.command = (!matches!(outcome, Outcome::Rejected(_))).then_some(command);
             entry.overrides = events.iter().filter_map(Event::override_change).collect();
+            entry.has_unlisted_events = events.len() > INSTANCE_CHANGES_MAX;
             if !changes.anew.is_empty() {
                 let before = before.unwrap_or_else(|| undo(self));
                 entry.states = Some(Box::new((before, self.clone())));
@@ -133,27 +125,21 @@ impl State {
 
 /// Computes what changed between two states. Needs `before` only if overrides, guards or scales have changed, or if
 /// there are standby copies or confined guards.
-fn changes(before: Option<&State>, after: &State, events: &[Event], budget: &mut FailoverBudget) -> Changes {
+fn changes(before: Option<&State>, after: &State, events: &[Event]) -> Changes {
     if events.len() <= INSTANCE_CHANGES_MAX {
-        return listed_changes(before, after, events, budget);
+        return listed_changes(before, after, events);
     }
     // Only nodes and a new feature level cause so many events.
     let others = events.iter().filter(|event| event.instance_key().is_none());
-    let mut changes = listed_changes(before, after, &others.cloned().collect::<Vec<_>>(), budget);
+    let mut changes = listed_changes(before, after, &others.cloned().collect::<Vec<_>>());
     let listed = std::mem::take(&mut changes.instances);
-    let mut services = BTreeSet::new();
-    for service in changed_services(events).chain(listed.iter().map(|it| it.key().service_key())) {
-        services.insert(service);
-        if services.len() > RESYNCED_SERVICES_MAX {
-            changes.anew = vec![Resync::All];
-            return changes;
-        }
-    }
+    let of_listed = listed.iter().map(|it| it.key().service_key());
+    let services: BTreeSet<_> = changed_services(events).chain(of_listed).collect();
     (changes.anew).extend(services.into_iter().map(|it| Resync::Scope(WatchScope::Service(it))));
     changes
 }
 
-fn listed_changes(before: Option<&State>, after: &State, events: &[Event], budget: &mut FailoverBudget) -> Changes {
+fn listed_changes(before: Option<&State>, after: &State, events: &[Event]) -> Changes {
     let is_of_instance = |event: &Event| event.instance_key().is_some();
     match before {
         Some(before)
@@ -163,7 +149,7 @@ fn listed_changes(before: Option<&State>, after: &State, events: &[Event], budge
                 || before.scales() != after.scales()
                 || !events.iter().all(is_of_instance) =>
         {
-            indirect_changes(before, after, events, budget)
+            indirect_changes(before, after, events)
         }
         Some(_) | None => instance_changes(after, events),
     }
@@ -194,14 +180,14 @@ fn instance_changes(after: &State, events: &[Event]) -> Changes {
 }
 
 /// Changes of an entry that may affect instances without an event: compares all affected instances in both states.
-fn indirect_changes(before: &State, after: &State, events: &[Event], budget: &mut FailoverBudget) -> Changes {
+fn indirect_changes(before: &State, after: &State, events: &[Event]) -> Changes {
     let mut affected = AffectedInstances::new(before, after);
     let mut guards = Vec::new();
     for event in events {
         affected.add_event(event);
         guards.extend(guard_change(&affected, event));
     }
-    affected.add_failovers(budget);
+    affected.add_failovers();
     for change in before.scales().diff(after.scales()) {
         let (DiffItem::Add(key, _) | DiffItem::Remove(key, _) | DiffItem::Update { new: (key, _), .. }) = change;
         affected.scan(WatchScope::Service(key.clone()), |_| true);
@@ -313,7 +299,7 @@ impl<'a> AffectedInstances<'a> {
 
     /// Adds the standby copies and the lapsed instances of the services that other instances serve now. Such a service
     /// has an affected instance already.
-    fn add_failovers(&mut self, budget: &mut FailoverBudget) {
+    fn add_failovers(&mut self) {
         let (before, after) = (self.before, self.after);
         if !before.has_fallbacks() && !after.has_fallbacks() {
             return;
@@ -321,15 +307,10 @@ impl<'a> AffectedInstances<'a> {
         let mut services: Vec<ServiceKey> = self.keys.iter().map(InstanceKey::service_key).collect();
         services.dedup();
         for service in services {
-            if before.effective_states(&service).failover() == after.effective_states(&service).failover() {
-                continue;
-            }
-            let len = after.catalog().service(&service).map_or(0, |it| it.len());
-            let scope = WatchScope::Service(service);
-            if after.feature_level() >= FeatureLevel::TRAFFIC || budget.admits(len) {
-                self.scan(scope, |instance| instance.is_standby() || instance.lapse().is_some());
-            } else {
-                self.resync.push(Resync::Scope(scope));
+            if before.effective_states(&service).failover() != after.effective_states(&service).failover() {
+                self.scan(WatchScope::Service(service), |instance| {
+                    instance.is_standby() || instance.lapse().is_some()
+                });
             }
         }
     }

@@ -31,7 +31,6 @@ use crate::{
     applied_entry::{Author, KeyChange},
     apply,
     catalog::Catalog,
-    changes::FailoverBudget,
     check_deadlines::CheckDeadlines,
     failed_probes::FailedProbes,
     guards::{AgingCursor, Guards},
@@ -129,7 +128,6 @@ pub struct State {
     sender_token: Option<TokenId>,
     /// The keys that the current entry has changed, if it is observed. Absent between entries.
     changed_keys: Option<Vec<KeyChange>>,
-    failover_budget: FailoverBudget,
     /// Without the keys, which have their own.
     hash: StateHash,
 }
@@ -278,10 +276,6 @@ impl State {
     /// The token towards which the objects count that the current entry creates.
     pub(crate) fn sender_token(&self) -> Option<TokenId> {
         self.sender_token
-    }
-
-    pub(crate) fn failover_budget_mut(&mut self) -> &mut FailoverBudget {
-        &mut self.failover_budget
     }
 
     fn begin_entry(&mut self, at: EntryPosition) {

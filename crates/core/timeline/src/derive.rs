@@ -8,7 +8,7 @@ mod instances;
 mod keys;
 mod services;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 
 use std::borrow::Cow;
 

@@ -30,10 +30,6 @@ const INTERVAL: Duration = Duration::from_millis(100);
 /// The estimated memory of the queue: some 200,000 encoded events.
 const QUEUE_BYTES_MAX: usize = 32 << 20;
 
-/// The room for entries whose services have to be compared. Such entries can arrive much faster than they are recorded,
-/// and must leave room for the batches of other teams.
-const COMPARED_BYTES_MAX: usize = QUEUE_BYTES_MAX / 4 * 3;
-
 /// Further room for cheap entries, so that the costly entries of one team cause no gap for the others.
 const RESERVE_BYTES: usize = 16 << 20;
 
@@ -162,15 +158,17 @@ impl EntryObserver for Recorder {
 
     fn applied(&self, mut entry: AppliedEntry) {
         self.store.set_applied(entry.revision);
+        if entry.has_unlisted_events {
+            // Recording such entries is slower than applying them. A backlog would retain gigabytes, and end in a gap.
+            drop(lock(&self.recording));
+        }
         let mut queue = lock(&self.queue);
         let before = queue.bytes;
         if before >= QUEUE_BYTES_MAX + RESERVE_BYTES {
             queue.skipped = Some(entry.revision);
             return;
         }
-        let is_of_service = |scope: &Resync| matches!(scope, Resync::Scope(WatchScope::Service(_)));
-        let is_compared = entry.states.is_some() && entry.changes.anew.iter().all(is_of_service);
-        if is_compared && before >= COMPARED_BYTES_MAX || before >= QUEUE_BYTES_MAX && cost(&entry) > CHEAP_BYTES_MAX {
+        if before >= QUEUE_BYTES_MAX && cost(&entry) > CHEAP_BYTES_MAX {
             omit_instances(&mut entry);
         }
         self.enqueue(&mut queue, entry);
@@ -214,7 +212,7 @@ fn omit_instances(entry: &mut AppliedEntry) {
     changes
         .anew
         .extend(services.into_iter().map(WatchScope::Service).map(Resync::Scope));
-    (entry.states, entry.disabling) = (None, Vec::new());
+    (entry.states, entry.has_unlisted_events, entry.disabling) = (None, false, Vec::new());
     entry.node_causes.clear();
     if entry.keys.is_empty() && matches!(entry.command, Some(Command::Batch { .. } | Command::Atomic(_))) {
         (entry.command, entry.command_len) = (None, 0);
@@ -237,7 +235,8 @@ pub(crate) fn cost(entry: &AppliedEntry) -> usize {
         }
     }
     let changes = (entry.changes.instances.len() + entry.keys.len()) * CHANGE_BYTES;
-    let states = if entry.states.is_some() { WAKEUP_BYTES } else { 0 };
+    let states = usize::from(entry.states.is_some()) * WAKEUP_BYTES;
+    let states = states + usize::from(entry.has_unlisted_events) * QUEUE_BYTES_MAX;
     let scopes = size_of_val(entry.changes.anew.as_slice());
     (size_of::<AppliedEntry>() + entry.command_len + scopes + changes + endpoints + states).min(QUEUE_BYTES_MAX / 8)
 }
@@ -245,4 +244,56 @@ pub(crate) fn cost(entry: &AppliedEntry) -> usize {
 fn endpoint_bytes(endpoint: &Endpoint) -> usize {
     let protocol = endpoint.protocol.as_ref().map_or(0, |it| it.as_str().len());
     endpoint.address.host().map_or(size_of::<IpAddr>(), str::len) + protocol
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{sync::mpsc, thread};
+
+    use super::*;
+    use crate::{MemoryFiles, Retention};
+
+    #[derive(Debug)]
+    struct StoppedClock;
+
+    impl quorate_model::Clock for StoppedClock {
+        fn now(&self) -> Duration {
+            Duration::ZERO
+        }
+
+        fn wall_ms(&self) -> u64 {
+            1_000
+        }
+    }
+
+    #[test]
+    fn only_an_entry_with_unlisted_events_waits_for_the_running_batch() {
+        let retention = Retention {
+            age: Duration::from_secs(1_000),
+            bytes_max: 1 << 20,
+        };
+        let recorder = Recorder::new(Store::new(
+            Arc::new(MemoryFiles::default()),
+            retention,
+            Arc::new(StoppedClock),
+        ));
+        let (sender, applied) = mpsc::channel();
+        thread::scope(|scope| {
+            let running = lock(&recorder.recording);
+            scope.spawn(|| {
+                for has_unlisted_events in [false, true] {
+                    recorder.applied(AppliedEntry {
+                        revision: Revision::new(has_unlisted_events.into()),
+                        has_unlisted_events,
+                        ..AppliedEntry::default()
+                    });
+                    sender.send(has_unlisted_events).unwrap();
+                }
+            });
+            assert_eq!(applied.recv(), Ok(false));
+            assert!(applied.recv_timeout(Duration::from_millis(200)).is_err());
+            drop(running);
+            assert_eq!(applied.recv(), Ok(true));
+        });
+    }
 }

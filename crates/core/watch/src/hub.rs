@@ -481,7 +481,7 @@ impl Core {
     fn apply_changes(&mut self, entry: &Arc<EntryChanges>) {
         self.counters.changes.add(entry.changes());
         for topic in self.affected_topics(entry) {
-            if entry.resets_scope(&topic.watched.scope) {
+            if entry.resets.affect(&topic.watched) {
                 continue;
             }
             if let Some(batch) = topic.select(entry) {
@@ -489,11 +489,8 @@ impl Core {
             }
         }
         self.processed = entry.revision;
-        if entry.resets_any() {
-            let affected = self
-                .topics
-                .all()
-                .filter(|topic| entry.resets_scope(&topic.watched.scope));
+        if !entry.resets.is_empty() {
+            let affected = self.topics.all().filter(|topic| entry.resets.affect(&topic.watched));
             affected.for_each(|topic| topic.reset(entry.revision, ResetReason::Large));
         }
         self.ring.push(Arc::clone(entry));
@@ -598,7 +595,7 @@ impl Core {
         if from >= complete_after {
             return true;
         }
-        let Some(missing) = self.ring.range(&topic.watched.scope, from, complete_after) else {
+        let Some(missing) = self.ring.range(&topic.watched, from, complete_after) else {
             return false;
         };
         let batches: Vec<_> = missing.iter().filter_map(|entry| topic.select(entry)).collect();

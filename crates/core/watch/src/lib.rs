@@ -25,6 +25,7 @@ mod hub;
 mod keys;
 mod limits;
 mod proxies;
+mod resets;
 mod ring;
 mod session;
 mod state_snapshot;

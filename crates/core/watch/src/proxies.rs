@@ -23,7 +23,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_model::{MemberId, ReadableServices, Resync, Revision, ServiceKey, SessionId, WatchScope};
+use quorate_model::{MemberId, ReadableServices, Revision, ServiceKey, SessionId, WatchScope};
 use tokio::sync::{Notify, mpsc, watch};
 
 use self::{missing::MissingKey, new_mirrors::NewRecords, roster::PageRequest, roster_copies::RosterCopies};
@@ -198,11 +198,9 @@ impl Proxies {
             let is_listed = changes.any(|change| change.before.is_none() || change.after.is_none());
             table.change(service, is_listed, entry.revision, &mut woken);
         }
-        for reset in &entry.resets {
-            match reset {
-                Resync::Scope(WatchScope::Service(service)) => table.change(service, true, entry.revision, &mut woken),
-                Resync::Scope(_) | Resync::All => table.open.values_mut().for_each(|it| it.change_all(entry.revision)),
-            }
+        match entry.resets.few_services() {
+            Some(services) => (services.iter()).for_each(|it| table.change(it, true, entry.revision, &mut woken)),
+            None => table.open.values_mut().for_each(|it| it.change_all(entry.revision)),
         }
         // Woken streams need the lock at once.
         drop(table);

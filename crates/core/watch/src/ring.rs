@@ -6,11 +6,12 @@ use std::{
     sync::Arc,
 };
 
-use quorate_model::{Changes, Epoch, Resync, Revision, ServiceKey, WatchScope};
+use quorate_model::{Changes, Epoch, Revision, ServiceKey, VisibleTarget, WatchScope};
 
 use crate::{
     Limits,
     batch::{SharedChange, SharedGuardChange},
+    resets::{self, Resets},
 };
 
 /// The most changes that are scanned for a watcher that resumes. Scanning delays new changes, and sending the whole
@@ -26,7 +27,7 @@ pub(crate) struct EntryChanges {
     pub(crate) services: Vec<(ServiceKey, Vec<Arc<SharedChange>>)>,
     pub(crate) guards: Vec<Arc<SharedGuardChange>>,
     /// The scopes in which more has changed than is listed here.
-    pub(crate) resets: Vec<Resync>,
+    pub(crate) resets: Resets,
     changes: usize,
     len: usize,
 }
@@ -46,14 +47,19 @@ pub(crate) struct Ring {
     len: usize,
 }
 
+/// The number of changes that an entry counts towards the limits. A long list of services is cheap.
+fn count(changes: &Changes) -> usize {
+    changes.instances.len() + changes.guards.len() + changes.anew.len().min(resets::COMPARED_MAX)
+}
+
 // === impl EntryChanges ===
 
 impl EntryChanges {
     pub(crate) fn new(epoch: Epoch, revision: Revision, changes: Changes) -> Self {
         // Most entries change a single service, and many of them are stored.
         let mut services: Vec<(ServiceKey, Vec<Arc<SharedChange>>)> = Vec::with_capacity(1);
-        let mut len = 0;
-        let count = changes.instances.len() + changes.guards.len() + changes.anew.len();
+        let (count, resets) = (count(&changes), Resets::new(changes.anew));
+        let mut len = resets.len();
         for change in changes.instances {
             let key = change.key().service_key();
             let change = Arc::new(SharedChange::new(change));
@@ -69,7 +75,7 @@ impl EntryChanges {
             revision,
             services,
             guards: guards.collect(),
-            resets: changes.anew,
+            resets,
             changes: count,
             len,
         }
@@ -80,19 +86,9 @@ impl EntryChanges {
         self.changes
     }
 
-    /// Returns whether watchers of `scope` need the whole state.
-    pub(crate) fn resets_scope(&self, scope: &WatchScope) -> bool {
-        self.resets.iter().any(|reset| reset.touches(scope))
-    }
-
-    /// Returns whether any watcher needs the whole state.
-    pub(crate) fn resets_any(&self) -> bool {
-        !self.resets.is_empty()
-    }
-
     /// Returns whether there are changes other than those of instances.
     fn is_cross_service(&self) -> bool {
-        self.resets_any() || !self.guards.is_empty()
+        !self.resets.is_empty() || !self.guards.is_empty()
     }
 }
 
@@ -160,9 +156,15 @@ impl Ring {
         (self.changes, self.len) = (0, 0);
     }
 
-    /// Returns the entries after `from`, up to `to`, that may have changed something in `scope`. `None` if the history
+    /// Returns the entries after `from`, up to `to`, that may have changed something for a watcher. `None` if the history
     /// is incomplete there, or if there are too many changes to scan.
-    pub(crate) fn range(&self, scope: &WatchScope, from: Revision, to: Revision) -> Option<Vec<Arc<EntryChanges>>> {
+    pub(crate) fn range(
+        &self,
+        watched: &VisibleTarget,
+        from: Revision,
+        to: Revision,
+    ) -> Option<Vec<Arc<EntryChanges>>> {
+        let scope = &watched.scope;
         if from < self.floor {
             return None;
         }
@@ -191,7 +193,7 @@ impl Ring {
             .filter_map(|revision| self.entry_at(*revision))
             .collect();
         let changes: usize = entries.iter().map(|entry| entry.changes).sum();
-        let is_complete = changes <= SCANNED_CHANGES_MAX && !entries.iter().any(|entry| entry.resets_scope(scope));
+        let is_complete = changes <= SCANNED_CHANGES_MAX && !entries.iter().any(|entry| entry.resets.affect(watched));
         is_complete.then_some(entries)
     }
 

@@ -38,6 +38,8 @@ pub(crate) enum Event {
     Listed(Vec<ServiceName>),
     /// The whole state, for a full comparison.
     All(Items),
+    /// The whole state in place of too many changes. Its source and its rules are those of the previous state.
+    Continued(Items),
     /// The whole state of some services.
     Services(Vec<(ServiceName, Items)>),
     /// Deleted instances, and changed ones.

@@ -238,6 +238,11 @@ impl<'a> Worker<'a> {
                 self.table.compare(items, self.options.allows_removal);
                 self.has_compared = true;
             }
+            Event::Continued(items) => {
+                let has_passed = self.has_compared && self.table.withheld() == 0;
+                self.table.compare(items, has_passed || self.options.allows_removal);
+                self.has_compared = true;
+            }
             Event::Services(services) => {
                 for (service, items) in services {
                     self.table.set_service(&service, items);

@@ -10,6 +10,7 @@ use tokio::{sync::watch, time::timeout};
 use super::{
     corrections::Corrections,
     cost::Cost,
+    rests::Rests,
     window::{Place, Windows},
 };
 use crate::{Admission, CallerKey, Error, FairQueue, deadline::Deadline};
@@ -44,7 +45,7 @@ const SAME_INSTANCE_MAX: usize = 8;
 
 /// The possible cost of the commands that a team has in flight. It is rarely spent, and its first measurement stops the
 /// next commands, so it can be higher than a share. A light possible cost is not counted.
-const POSSIBLE_IN_FLIGHT_MAX: Duration = Duration::from_millis(200);
+pub(super) const POSSIBLE_IN_FLIGHT_MAX: Duration = Duration::from_millis(200);
 
 /// The cost that the callers of this member share.
 ///
@@ -65,6 +66,7 @@ pub(super) struct Budget {
     reading_writes: Arc<FairQueue>,
     /// For light and for heavy estimates, so that the batches of a caller do not make its single writes heavy.
     corrections: [Corrections; 2],
+    rests: Rests,
     has_late_voter: watch::Receiver<bool>,
 }
 
@@ -95,12 +97,18 @@ impl Budget {
             heavy: in_turn(micros(HEAVY_SHARES * HEAVY_SHARE)),
             reading_writes: in_turn(READING_WRITES_MAX),
             corrections: Default::default(),
+            rests: Rests::default(),
             has_late_voter,
         }
     }
 
     pub(super) fn is_light(&self, cost: &Cost) -> bool {
         self.charge(cost) <= micros(LIGHT_COST_MAX) && !self.is_slowed(cost)
+    }
+
+    /// Whether a command needs a part of the possible cost of its team.
+    pub(super) fn limits_possible(cost: &Cost) -> bool {
+        cost.possible > LIGHT_COST_MAX
     }
 
     /// Waits for the turn of the caller, and for room in the budget.
@@ -120,7 +128,7 @@ impl Budget {
         if let Some(instance) = cost.instance {
             of_instance = Some(self.of_instances[class].enter(instance, 1).await);
         }
-        if cost.possible > LIGHT_COST_MAX {
+        if Self::limits_possible(cost) {
             possible = Some(
                 self.possible_of_teams[class]
                     .enter(cost.team, micros(cost.possible))
@@ -134,6 +142,9 @@ impl Budget {
         } else {
             of_team = Some(self.heavy_of_teams.enter(cost.team, self.charge(cost)).await);
             let place = self.heavy_windows.enter(cost.team, cost.caller).await;
+            if may_be_long(cost) {
+                Box::pin(self.rests.wait(cost.team)).await;
+            }
             if self.is_slowed(cost) {
                 Box::pin(self.wait_for_late_voters(cost.team)).await;
             }
@@ -216,6 +227,11 @@ fn class_of(cost: &Cost) -> usize {
     usize::from(cost.apply.max(cost.transfer) > LIGHT_COST_MAX)
 }
 
+/// Whether a command can change so many instances that its entry takes longer than a share.
+fn may_be_long(cost: &Cost) -> bool {
+    cost.apply >= HEAVY_SHARE && Budget::limits_possible(cost)
+}
+
 fn micros(time: Duration) -> usize {
     usize::try_from(time.as_micros()).unwrap_or(usize::MAX)
 }
@@ -246,6 +262,9 @@ impl Reservation {
 
     /// Records the time that the leader needed to apply the command.
     pub(crate) fn record(&self, apply_time: Duration) {
+        if may_be_long(&self.cost) && apply_time > HEAVY_SHARE {
+            self.budget.rests.begin(self.cost.team, apply_time);
+        }
         // No charge is higher, and a longer time may be a pause of the leader's process.
         let apply_time = apply_time.min(HEAVY_SHARE);
         self.budget

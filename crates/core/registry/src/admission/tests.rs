@@ -5,11 +5,11 @@ use std::{pin::pin, time::Duration};
 use futures::FutureExt as _;
 use quorate_consensus::{Applied, ProposeError};
 use quorate_model::{
-    Endpoints, InstanceKey, InstanceSpec, NamespaceName, OverrideSpec, OverrideTarget, Revision, SpecParts, Takeover,
-    Weight,
+    CopyChange, Endpoints, InstanceKey, InstanceSpec, NamespaceName, Origin, OverrideSpec, OverrideTarget, Revision,
+    SpecParts, Takeover, Weight,
     keys::{KeyName, KeyPrefix, Transaction},
 };
-use quorate_state::{ConsulCommand, FanOut, KeyWrite, Mutation, Outcome, State, Verb, Verbs};
+use quorate_state::{ConsulCommand, CopyWrite, CopyWriter, FanOut, KeyWrite, Mutation, Outcome, State, Verb, Verbs};
 use tokio::runtime::Handle;
 
 use super::*;
@@ -62,6 +62,7 @@ fn cost_us(micros: u64) -> Cost {
     Cost {
         apply: Duration::from_micros(micros),
         possible: Duration::ZERO,
+        is_assumed: false,
         instance: None,
         takes_out: false,
         transfer: Duration::ZERO,
@@ -533,4 +534,92 @@ async fn late_voter_does_not_slow_a_light_command_that_takes_an_instance_out() {
         };
         assert_eq!(gate.reserve(&cost, &limit).now_or_never().is_none(), is_slowed);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_next_long_command_of_a_team_rests_after_a_long_entry() {
+    let (gate, limit) = (new_gate(Limits::default()), deadline(LONG));
+    let of_node = Cost {
+        possible: Duration::from_millis(49),
+        ..cost_us(50_000)
+    };
+    for (next, apply_ms, wait_ms) in [
+        (of_node, 50, 0),
+        (of_node, 200, 600),
+        (of_node, 60_000, 3_000),
+        (sent_by(OTHER, of_node), 200, 0),
+        (cost_us(50_000), 200, 0),
+    ] {
+        (gate.reserve(&of_node, &limit).await.unwrap()).record(Duration::from_millis(apply_ms));
+        let started = Instant::now();
+        gate.reserve(&next, &limit).await.unwrap();
+        assert_eq!(started.elapsed(), Duration::from_millis(wait_ms));
+    }
+}
+
+fn standby_copies(numbers: std::ops::Range<usize>) -> Command {
+    let Command::Mutate(Mutation::Register { key, spec, .. }) = register(0) else {
+        unreachable!("it is a registration")
+    };
+    let copy = |number| {
+        CopyChange::put(
+            key.service.clone(),
+            format!("east.{number}").parse().unwrap(),
+            spec.clone(),
+        )
+    };
+    Command::WriteCopies(Box::new(CopyWrite {
+        writer: CopyWriter::Unnamed,
+        origin: Origin::new("east".parse().unwrap(), true),
+        namespace: key.namespace.clone(),
+        changes: numbers.map(copy).collect(),
+        written_at_ms: 0,
+    }))
+}
+
+/// The service `web` with 2,000 standby copies, and 300 local instances that rule a failover out.
+fn view_far_from_a_failover(level: FeatureLevel) -> Arc<State> {
+    let (script, _) = ScriptedConsensus::new(Some(2));
+    let bootstrap = Command::Bootstrap {
+        cluster_id: quorate_model::ClusterId::new(7),
+        epoch: quorate_model::Epoch::new(5),
+        level,
+        enforces_access: false,
+    };
+    let copies = (0..10).map(|chunk| standby_copies(200 * chunk..200 * (chunk + 1)));
+    for (index, command) in (1..).zip([bootstrap].into_iter().chain((0..300).map(register)).chain(copies)) {
+        assert!(!matches!(script.apply(index, &command), Outcome::Rejected(_)));
+    }
+    script.view()
+}
+
+#[tokio::test(start_paused = true)]
+async fn below_level_4_few_commands_are_in_flight_that_can_end_a_failover() {
+    let gate = new_gate(Limits::default());
+    let deregister = Command::Mutate(Mutation::Deregister {
+        key: key(0),
+        generation: None,
+    });
+    let [old, new] = [FeatureLevel::MIRRORS, FeatureLevel::TRAFFIC].map(view_far_from_a_failover);
+    let prepare = |command: &Command, view| gate.prepare(CALLER, command, Authorization::default(), view).unwrap();
+    let in_flight = |command: &Command, view| {
+        let instance = None;
+        fill(
+            &gate,
+            CALLER,
+            Cost {
+                instance,
+                ..prepare(command, view).1
+            },
+        )
+        .len()
+    };
+    assert_eq!(in_flight(&register(300), &old), 27);
+    assert_eq!(in_flight(&standby_copies(2_000..2_200), &old), 1);
+    assert!(in_flight(&deregister, &old) > 512 && in_flight(&register(300), &new) > 512);
+
+    let (mut bytes, cost) = prepare(&register(300), &old);
+    let (permit, mut reservation) = gate.admit(&cost, &deadline(LONG)).await.unwrap();
+    lower_fan_out(&mut bytes, Arc::get_mut(&mut reservation).unwrap(), &old);
+    assert!(permit.is_none() && reservation.has_fan_out());
 }

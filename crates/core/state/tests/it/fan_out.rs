@@ -138,6 +138,15 @@ fn node_counts_a_failover_only_for_instances_that_depend_on_the_node() {
 }
 
 #[test]
+fn assumed_failover_counts_only_services_with_standby_copies() {
+    let (mut node, command) = (with_service(), register("new", spec(parts(80))));
+    assert_eq!(node.state.fan_out_near_failovers(&command), Some(FanOut(0)));
+    node.apply(&copies::write("east", true, &[("east.1", 80)]));
+    assert_eq!(fan_out(&node, &command), 0);
+    assert_eq!(node.state.fan_out_near_failovers(&command), Some(FanOut(101 + 6)));
+}
+
+#[test]
 fn minimum_brings_no_failover_to_standby_copies_near() {
     let mut node = with_service();
     node.apply(&copies::write("east", true, &[("east.1", 80)]));

@@ -2,7 +2,7 @@
 
 #[expect(dead_code, reason = "the tests of the state machine use the other samples")]
 #[path = "../../../state/tests/it/samples.rs"]
-pub(crate) mod samples;
+mod samples;
 mod undo;
 
 use quorate_model::{

@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{
     Author, Category, Coverage, DiskFiles, Event, EventAddress, Files, Gap, Kind, MemoryFiles, Position, Record,
-    Recorder, Retention, Scan, Selection, Store, Subject, Target, TimelineError, derive::tests::samples,
+    Recorder, Retention, Scan, Selection, Store, Subject, Target, TimelineError,
 };
 
 /// Each written block gets a file of its own.
@@ -586,20 +586,8 @@ async fn costly_entries_in_a_full_queue_shorten_only_the_timeline_of_their_servi
             .push(Resync::Scope(WatchScope::Service(key("large"))));
         recorder.applied(entry);
     }
-    // A long batch of another service.
-    let mut node = samples::Node::bootstrapped();
-    let command = samples::register("a", samples::spec(samples::parts(80)));
-    let applied = node
-        .state
-        .apply_observed(samples::position(2), &command.encode().unwrap());
-    recorder.applied(AppliedEntry {
-        revision: Revision::new(130),
-        wall_ms: Some(1130),
-        command_len: 64 << 10,
-        ..applied.unwrap().2
-    });
     recorder.flush().await;
-    assert!(!member.expect((0..30).chain([130]), &[]).await.has_dropped);
+    assert!(!member.expect(0..30, &[]).await.has_dropped);
     let (_, coverage) = member.read("large").await;
     assert_eq!((coverage.first.get(), coverage.since_ms), (130, 1130));
 }

@@ -60,7 +60,7 @@ impl TestHub {
 
     fn change(&self, name: &str, revision: u64) {
         let changes = Changes {
-            anew: vec![Resync::Scope(WatchScope::Service(service(name)))],
+            anew: vec![quorate_model::Resync::Scope(WatchScope::Service(service(name)))],
             ..Changes::default()
         };
         (self.hub.proxies()).apply(&EntryChanges::new(Epoch::new(1), Revision::new(revision), changes));

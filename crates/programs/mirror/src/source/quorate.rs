@@ -55,6 +55,8 @@ pub(crate) struct QuorateSource {
     gate: Gate,
     /// The state of a `Reset` with the later changes, until the source has proved to be current.
     unproved: Option<Items>,
+    /// Whether that state only replaces changes that the running watch would have sent.
+    is_continued: bool,
     queued: Option<Event>,
     holds: StreamMap<ServiceName, Watcher>,
     holds_max: usize,
@@ -226,6 +228,7 @@ impl QuorateSource {
             generation: 0,
             gate: Gate::default(),
             unproved: None,
+            is_continued: false,
             queued: None,
             holds: StreamMap::new(),
             holds_max: HOLDS_MAX.min(ALL_HOLDS_MAX / workers),
@@ -325,7 +328,9 @@ impl QuorateSource {
         self.replaced = None;
         let is_fresh = self.gate.admits(&event, Instant::now());
         match event {
-            WatchEvent::Reset { instances, .. } => {
+            WatchEvent::Reset { instances, reason, .. } => {
+                let is_of_running_watch = matches!(reason, ResetReason::Large | ResetReason::Slow);
+                self.is_continued = is_of_running_watch && (self.unproved.is_none() || self.is_continued);
                 let items = self.unproved.insert(Items::new());
                 // Each instance is freed after its conversion.
                 items.extend(
@@ -365,7 +370,11 @@ impl QuorateSource {
         }
         let items = self.unproved.take_if(|_| is_fresh)?;
         self.queued = Some(marker);
-        Some(Event::All(items))
+        Some(if self.is_continued {
+            Event::Continued(items)
+        } else {
+            Event::All(items)
+        })
     }
 
     pub(crate) fn acknowledge(&self, checkpoint: Checkpoint) {

@@ -84,6 +84,22 @@ async fn copies_are_not_renewed_while_removals_are_unwritten_or_withheld() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn reset_of_a_running_watch_withholds_no_removal_and_releases_none() {
+    let status = Status::default();
+    let mut stopped = worker(&status, 3);
+    stopped.observe(Event::Continued(Items::new()));
+    assert_eq!(stopped.table.withheld(), 3);
+
+    // The same copies, after a comparison that has passed.
+    for (event, withheld) in [(Event::All(Items::new()), 3), (Event::Continued(Items::new()), 0)] {
+        let mut worker = worker(&status, 3);
+        worker.table.compare(Items::new(), true);
+        worker.observe(event);
+        assert_eq!(worker.table.withheld(), withheld);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn silent_source_counts_as_a_failure_every_five_seconds() {
     let status = Status::default();
     let mut worker = worker(&status, 0);

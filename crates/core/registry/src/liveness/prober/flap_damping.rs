@@ -5,11 +5,12 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use quorate_model::{CheckName, Health, InstanceId, InstanceKey, ServiceKey, Verdict, traffic::CONSUL_KEY};
+use quorate_model::{Health, InstanceId, ServiceKey, Verdict, traffic::CONSUL_KEY};
 use quorate_prober::{CheckTransition, Team};
 use quorate_state::State;
 
-/// A service or a node flaps if it fails again within this time after a recovery. No check is withheld for longer.
+/// A service or a node flaps if it fails again within this time after a recovery. A check that has passed for so long
+/// is stable, and does not wait for a flapping neighbour.
 const FLAP_WINDOW: Duration = Duration::from_secs(60);
 
 /// The instances that the flaps of a team may change at once: ten services of the largest size.
@@ -18,11 +19,11 @@ const BURST: u32 = 100_000;
 /// A team earns the change of another instance in this time, which takes about 5 % of a processor on each member.
 const INSTANCE_INTERVAL: Duration = Duration::from_micros(500);
 
-/// The checks that are withheld at a time, which take about 10 MiB. Further recoveries are reported.
-const WITHHELD_MAX: usize = 65_536;
+/// A recovery that changes so many instances is cheap, and does not wait for the flaps of larger nodes or services.
+const CHEAP_CHANGES_MAX: usize = 128;
 
-/// A check that has not repeated its recovery for two of the longest intervals is forgotten.
-const WITHHELD_RETENTION: Duration = Duration::from_secs(2 * 3_600);
+/// The field of the attributes of the Consul API.
+const REMOVE_AFTER_KEY: &str = "deregister_after_ms";
 
 /// A service, or the service of the nodes with the id of a node.
 type Subject = (ServiceKey, Option<InstanceId>);
@@ -33,8 +34,8 @@ pub(super) struct FlapDamping {
     recoveries: HashMap<Subject, Recovery>,
     /// When each team has earned all changes of its flaps.
     earned_at: HashMap<Team, Duration>,
-    /// When the first recovery of each check was withheld. A stable check must not wait for a flapping neighbour.
-    withheld_at: HashMap<(InstanceKey, CheckName), Duration>,
+    /// Since the last pruning.
+    has_warned: bool,
     pruned_at: Duration,
 }
 
@@ -54,24 +55,28 @@ impl FlapDamping {
             (self.recoveries.entry(subject)).and_modify(|it| it.has_failed_since = true);
             return true;
         }
-        let mut changes = state.changes_of_recovery(key).peekable();
-        if changes.peek().is_none() {
+        if state
+            .changes_of_recovery(key)
+            .take(CHEAP_CHANGES_MAX + 1)
+            .sum::<usize>()
+            <= CHEAP_CHANGES_MAX
+        {
             return true;
         }
-        let check = (key.clone(), transition.check.clone());
-        let withheld_at = self.withheld_at.remove(&check).unwrap_or(now);
         let earlier = self.recoveries.get(&subject);
         if earlier.is_some_and(|it| it.has_failed_since && now < it.at + FLAP_WINDOW) {
             let earned_at = self.earned_at.entry(transition.team).or_default();
             if *earned_at >= now + BURST * INSTANCE_INTERVAL
-                && now < withheld_at + FLAP_WINDOW
-                && self.withheld_at.len() < WITHHELD_MAX
+                && transition.passes_for < FLAP_WINDOW
                 && !may_remove_instance(transition, state)
             {
-                self.withheld_at.insert(check, withheld_at);
+                if !std::mem::replace(&mut self.has_warned, true) {
+                    let (instance, check) = (key, &transition.check);
+                    tracing::warn!(%instance, %check, "delaying the recoveries of flapping checks");
+                }
                 return false;
             }
-            let count: usize = changes.take(BURST as usize).sum();
+            let count: usize = state.changes_of_recovery(key).take(BURST as usize).sum();
             let cost = u32::try_from(count).unwrap_or(BURST).min(BURST) * INSTANCE_INTERVAL;
             // Recoveries that cannot be withheld must not leave a debt for hours.
             *earned_at = (now.max(*earned_at) + cost).min(now + 2 * BURST * INSTANCE_INTERVAL);
@@ -86,9 +91,8 @@ impl FlapDamping {
 
     fn prune(&mut self, now: Duration) {
         if now >= self.pruned_at + FLAP_WINDOW {
-            self.pruned_at = now;
+            (self.pruned_at, self.has_warned) = (now, false);
             self.recoveries.retain(|_, it| now < it.at + FLAP_WINDOW);
-            self.withheld_at.retain(|_, at| now < *at + WITHHELD_RETENTION);
             self.earned_at.retain(|_, at| *at > now);
         }
     }
@@ -101,7 +105,9 @@ fn may_remove_instance(transition: &CheckTransition, state: &State) -> bool {
         let index = checks.iter().position(|it| it.name == transition.check);
         // Below feature level 3, the Consul API has stored that time in its attributes.
         index.is_some_and(|index| checks.options(index).remove_after.is_some())
-            || !checks.has_options() && metadata.iter().any(|(key, _)| key.as_str() == CONSUL_KEY)
+            || !checks.has_options()
+                && (metadata.iter())
+                    .any(|(key, text)| key.as_str() == CONSUL_KEY && text.as_str().contains(REMOVE_AFTER_KEY))
     })
 }
 

@@ -18,6 +18,8 @@ struct Rig {
     queue: ReportQueue<ScriptedConsensus>,
     script: ScriptedConsensus,
     requests: UnboundedReceiver<ReadIndexRequest>,
+    /// The time for which reported checks have passed.
+    passes_for: Duration,
     _tasks: Tasks,
 }
 
@@ -34,6 +36,7 @@ impl Rig {
             queue,
             script,
             requests,
+            passes_for: Duration::ZERO,
             _tasks: tasks,
         }
     }
@@ -57,12 +60,7 @@ impl Rig {
 
     /// Registers instances on the node `10.0.0.1`.
     fn register(&self, keys: impl IntoIterator<Item = InstanceKey>, change: impl Fn(&mut SpecParts)) {
-        let endpoint = Endpoint {
-            address: "10.0.0.1".parse().unwrap(),
-            port: "80".parse().unwrap(),
-            protocol: None,
-        };
-        let mut parts = SpecParts::new(endpoint.into());
+        let mut parts = SpecParts::new(endpoint("10.0.0.1").into());
         change(&mut parts);
         let spec = InstanceSpec::new(parts).unwrap();
         for key in keys {
@@ -86,6 +84,7 @@ impl Rig {
         self.queue.report(CheckTransition {
             key,
             verdict,
+            passes_for: self.passes_for,
             team,
             ..transition(0, 7)
         });
@@ -118,6 +117,14 @@ impl Rig {
     }
 }
 
+fn endpoint(address: &str) -> Endpoint {
+    Endpoint {
+        address: address.parse().unwrap(),
+        port: "80".parse().unwrap(),
+        protocol: None,
+    }
+}
+
 fn transition(number: u64, assignment: u64) -> CheckTransition {
     CheckTransition {
         key: InstanceKey {
@@ -130,6 +137,7 @@ fn transition(number: u64, assignment: u64) -> CheckTransition {
         assignment: Revision::new(assignment),
         verdict: Verdict::Critical,
         output: CheckOutput::from_lossy("no response"),
+        passes_for: Duration::ZERO,
         team: None,
     }
 }
@@ -263,10 +271,44 @@ async fn stable_check_waits_for_a_flapping_neighbour_for_a_minute_at_most() {
     rig.register(instances(4_999), |_| {});
     rig.register([flapping.clone(), stable.clone()], |it| set_large_weight(it, None));
     rig.flap(&flapping).await;
-    for expected in [false, false, true] {
+    for (seconds, expected) in [(0, false), (30, false), (60, true), (59, false)] {
+        rig.passes_for = Duration::from_secs(seconds);
         assert_eq!(rig.is_proposed(&stable, Verdict::Passing, None).await, expected);
+        rig.passes_for = Duration::ZERO;
         sleep(Duration::from_secs(30)).await;
         assert!(rig.flap(&flapping).await < 20);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn small_node_does_not_wait_for_the_flaps_of_its_team() {
+    let mut rig = Rig::start();
+    let large = transition(0, 7).key;
+    rig.register(instances(4_999).chain([large.clone()]), |it| {
+        it.endpoints = endpoint("10.0.0.2").into();
+        set_large_weight(it, None);
+    });
+    let on_node = instances(128).map(|key| InstanceKey {
+        service: "small".parse().unwrap(),
+        ..key
+    });
+    rig.register(on_node.chain([node()]), |_| {});
+    assert!(rig.flap(&large).await < 30);
+    assert_eq!(rig.flap(&node()).await, 60);
+}
+
+#[tokio::test(start_paused = true)]
+async fn check_of_the_consul_api_is_exempt_only_if_its_attributes_remove_the_instance() {
+    for (check, is_exempt) in [("{}", false), (r#"{"deregister_after_ms": 60000}"#, true)] {
+        let mut rig = Rig::start();
+        let (large, attributes) = (transition(0, 7).key, format!(r#"{{"checks": {{"alive": {check}}}}}"#));
+        rig.register(instances(4_999), |_| {});
+        rig.register([large.clone()], |it| {
+            set_large_weight(it, None);
+            let weights = ("quorate.weights", "100000/100000");
+            it.metadata = Metadata::parse([weights, ("consul.attributes", &attributes)]).unwrap();
+        });
+        assert_eq!(rig.flap(&large).await == 60, is_exempt);
     }
 }
 
