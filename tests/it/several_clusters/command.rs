@@ -3,6 +3,7 @@
 mod real_consul;
 mod records;
 mod repairs;
+mod resets;
 
 mod claims;
 

@@ -363,7 +363,9 @@ fn transition(
     assignment: Revision,
     now: Duration,
 ) -> Option<CheckTransition> {
-    if result.verdict == Verdict::Critical || !state.streak.ends_with_success() {
+    // For a critical check, a warning is a recovery.
+    let warns = result.verdict == Verdict::Warning && state.target().current_health() != Health::Critical;
+    if result.verdict == Verdict::Critical || warns {
         state.passes_since = now;
     }
     let verdict = state.streak.add(result.verdict, state.target().check().pace)?;

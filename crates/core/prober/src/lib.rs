@@ -88,7 +88,7 @@ pub struct CheckTransition {
     pub verdict: Verdict,
     /// The output of the last probe.
     pub output: CheckOutput,
-    /// The time for which no probe has failed.
+    /// The time since a probe has failed, or has warned while the check was not critical.
     pub passes_for: Duration,
     /// The team of the service.
     pub team: Team,

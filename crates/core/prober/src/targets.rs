@@ -51,7 +51,7 @@ pub(crate) struct TargetState {
     pub(crate) unanswered: Option<Duration>,
     /// Whether the target already has its own random offset in the interval.
     pub(crate) is_spread: bool,
-    /// The time of the first probe after the last failure.
+    /// The time of the last probe that has failed, or that has warned while the check was not critical.
     pub(crate) passes_since: Duration,
     /// The verdict that was reported last, and when, until the state contains it.
     pub(crate) reported: Option<(Verdict, Duration)>,

@@ -69,10 +69,24 @@ async fn report_is_repeated_only_until_the_state_contains_it() {
     let mut rig = Rig::start(&[Target::new(1, Accept)]);
     let (first, at) = rig.next_report().await;
     let (repeated, later) = rig.next_report().await;
-    assert_eq!(repeated, first, "the state does not contain the first report");
+    let expected = crate::CheckTransition {
+        passes_for: first.passes_for + later.saturating_sub(at),
+        ..first
+    };
+    assert_eq!(repeated, expected, "the state does not contain the first report");
     assert!(later.saturating_sub(at) >= seconds(5));
     rig.set_targets(&[Target::new(1, Accept).health(Health::Passing)]);
     rig.expect_no_report_for(seconds(600)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn single_failed_probe_restarts_the_time_for_which_a_check_has_passed() {
+    let mut rig = Rig::start(&[Target::new(1, Accept).health(Health::Critical)]);
+    while rig.next_report().await.0.passes_for < seconds(60) {}
+    rig.set_behavior(1, Refuse);
+    rig.wait_for_probes(1, 1).await;
+    rig.set_behavior(1, Accept);
+    assert_eq!(rig.next_report().await.0.passes_for, seconds(20));
 }
 
 #[tokio::test(start_paused = true)]

@@ -52,6 +52,8 @@ pub struct Recorder {
     queue: Arc<Mutex<Queue>>,
     /// Locked while a batch is recorded, which keeps batches in order.
     recording: Arc<Mutex<()>>,
+    /// Locked while an entry with unlisted events is encoded.
+    encoding_unlisted: Arc<Mutex<()>>,
 }
 
 #[derive(Debug, Default)]
@@ -79,6 +81,7 @@ impl Recorder {
             store,
             queue: Arc::default(),
             recording: Arc::default(),
+            encoding_unlisted: Arc::default(),
         }
     }
 
@@ -105,6 +108,7 @@ impl Recorder {
             self.store.append_batch(match item {
                 Item::Encoded(batch) => *batch,
                 Item::Large { entry, is_replayed } => {
+                    let _encoding = entry.has_unlisted_events.then(|| lock(&self.encoding_unlisted));
                     let mut batch = self.store.batch();
                     self.encode(&entry, is_replayed, &mut batch);
                     batch
@@ -160,7 +164,7 @@ impl EntryObserver for Recorder {
         self.store.set_applied(entry.revision);
         if entry.has_unlisted_events {
             // Recording such entries is slower than applying them. A backlog would retain gigabytes, and end in a gap.
-            drop(lock(&self.recording));
+            drop(lock(&self.encoding_unlisted));
         }
         let mut queue = lock(&self.queue);
         let before = queue.bytes;
@@ -267,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_entry_with_unlisted_events_waits_for_the_running_batch() {
+    fn only_an_entry_with_unlisted_events_waits_and_only_for_such_an_entry() {
         let retention = Retention {
             age: Duration::from_secs(1_000),
             bytes_max: 1 << 20,
@@ -279,7 +283,7 @@ mod tests {
         ));
         let (sender, applied) = mpsc::channel();
         thread::scope(|scope| {
-            let running = lock(&recorder.recording);
+            let (_batch, running) = (lock(&recorder.recording), lock(&recorder.encoding_unlisted));
             scope.spawn(|| {
                 for has_unlisted_events in [false, true] {
                     recorder.applied(AppliedEntry {
@@ -293,7 +297,7 @@ mod tests {
             assert_eq!(applied.recv(), Ok(false));
             assert!(applied.recv_timeout(Duration::from_millis(200)).is_err());
             drop(running);
-            assert_eq!(applied.recv(), Ok(true));
+            assert_eq!(applied.recv_timeout(Duration::from_secs(60)), Ok(true));
         });
     }
 }

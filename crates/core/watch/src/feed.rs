@@ -127,9 +127,12 @@ impl AppliedChange {
         };
         let instances = changes.instances.iter();
         let instances = instances.flat_map(|change| change.before.iter().chain(&change.after));
-        let len = instances
+        let len: usize = instances
             .map(|instance| instance.spec().encoded_len() + INSTANCE_OVERHEAD_LEN)
             .sum();
-        (changes.instances.len() + changes.guards.len(), len)
+        (
+            changes.instances.len() + changes.guards.len(),
+            len + size_of_val(changes.anew.as_slice()),
+        )
     }
 }

@@ -135,6 +135,8 @@ impl Budget {
                     .await,
             );
         }
+        // Also before the queues, so that other heavy commands of the team pass meanwhile.
+        self.rest(cost).await;
         let (first, light_place) = self.enter_first_queue(cost).await;
         let (mut of_team, mut reading, mut of_member) = (None, None, None);
         let place = if let Some(place) = light_place {
@@ -142,9 +144,7 @@ impl Budget {
         } else {
             of_team = Some(self.heavy_of_teams.enter(cost.team, self.charge(cost)).await);
             let place = self.heavy_windows.enter(cost.team, cost.caller).await;
-            if may_be_long(cost) {
-                Box::pin(self.rests.wait(cost.team)).await;
-            }
+            self.rest(cost).await;
             if self.is_slowed(cost) {
                 Box::pin(self.wait_for_late_voters(cost.team)).await;
             }
@@ -160,6 +160,13 @@ impl Budget {
             place,
             cost: *cost,
             budget: Arc::clone(self),
+        }
+    }
+
+    /// The report of a failure does not rest: repeating it takes a recovery.
+    async fn rest(&self, cost: &Cost) {
+        if may_be_long(cost) && !cost.takes_out {
+            Box::pin(self.rests.wait(cost.team)).await;
         }
     }
 

@@ -1,6 +1,7 @@
 //! The cost of a command: the time by which it delays all later log entries, and the caller that is charged for it.
 
 use std::{
+    collections::BTreeSet,
     hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash},
     time::Duration,
 };
@@ -83,7 +84,7 @@ fn only_instance(command: &Command) -> Option<&InstanceKey> {
 }
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "only three commands contain mutations")]
-fn mutations(command: &Command) -> impl Iterator<Item = &Mutation> {
+fn mutations(command: &Command) -> impl DoubleEndedIterator<Item = &Mutation> {
     let (single, items, operations) = match command {
         Command::Mutate(mutation) => (Some(mutation), &[][..], &[][..]),
         Command::Batch { items, .. } => (None, &items[..], &[][..]),
@@ -105,7 +106,14 @@ fn mutations(command: &Command) -> impl Iterator<Item = &Mutation> {
 pub(super) fn only_takes_out(command: &Command) -> bool {
     match command {
         Command::Atomic(batch) if batch.operations.iter().any(|it| matches!(it, Operation::Revive(_))) => false,
-        Command::Mutate(_) | Command::Batch { .. } | Command::Atomic(_) => mutations(command).all(takes_out),
+        Command::Mutate(_) | Command::Batch { .. } | Command::Atomic(_) => {
+            // The APIs of Consul and Eureka register an instance, and report its failure in the same command.
+            let mut failed = BTreeSet::new();
+            mutations(command).rev().all(|mutation| {
+                failed.extend(takes_out(mutation).then(|| mutation.key()));
+                failed.contains(mutation.key())
+            })
+        }
         Command::WriteCopies(write) => write.changes.iter().all(|it| it.spec.is_none()),
         Command::RevokeLease { .. } | Command::FailDeniedChecks(..) | Command::Consul(_) => true,
         _ => disables(command),

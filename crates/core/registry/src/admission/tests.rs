@@ -549,12 +549,23 @@ async fn only_the_next_long_command_of_a_team_rests_after_a_long_entry() {
         (of_node, 60_000, 3_000),
         (sent_by(OTHER, of_node), 200, 0),
         (cost_us(50_000), 200, 0),
+        (
+            Cost {
+                takes_out: true,
+                ..of_node
+            },
+            200,
+            0,
+        ),
     ] {
         (gate.reserve(&of_node, &limit).await.unwrap()).record(Duration::from_millis(apply_ms));
         let started = Instant::now();
         gate.reserve(&next, &limit).await.unwrap();
         assert_eq!(started.elapsed(), Duration::from_millis(wait_ms));
     }
+    let mut resting = pin!(gate.reserve(&of_node, &limit));
+    assert!(resting.as_mut().now_or_never().is_none());
+    assert!(gate.reserve(&cost_us(50_000), &limit).now_or_never().is_some());
 }
 
 fn standby_copies(numbers: std::ops::Range<usize>) -> Command {
@@ -617,6 +628,20 @@ async fn below_level_4_few_commands_are_in_flight_that_can_end_a_failover() {
     assert_eq!(in_flight(&register(300), &old), 27);
     assert_eq!(in_flight(&standby_copies(2_000..2_200), &old), 1);
     assert!(in_flight(&deregister, &old) > 512 && in_flight(&register(300), &new) > 512);
+
+    for (order, only_takes_out) in [
+        ([register(0), deregister.clone()], true),
+        ([deregister, register(0)], false),
+    ] {
+        let items = (0..).zip(order).map(|(part, command)| {
+            let Command::Mutate(mutation) = command else {
+                unreachable!("both are mutations")
+            };
+            (part, mutation)
+        });
+        let (key, items) = (None, items.collect());
+        assert_eq!(cost::only_takes_out(&Command::Batch { key, items }), only_takes_out);
+    }
 
     let (mut bytes, cost) = prepare(&register(300), &old);
     let (permit, mut reservation) = gate.admit(&cost, &deadline(LONG)).await.unwrap();

@@ -4,7 +4,7 @@ use std::{cell::Cell, collections::BTreeMap, future::pending, mem, rc::Rc, time:
 
 use futures::{
     FutureExt as _, StreamExt as _,
-    future::{LocalBoxFuture, join_all},
+    future::{LocalBoxFuture, OptionFuture, join_all},
 };
 use quorate_client::{Client, Reason, ResetReason, WatchChange, WatchEvent, WatchPosition, Watcher};
 use quorate_consul_mapping::{
@@ -57,6 +57,10 @@ pub(crate) struct QuorateSource {
     unproved: Option<Items>,
     /// Whether that state only replaces changes that the running watch would have sent.
     is_continued: bool,
+    /// The rules with which the watch was opened.
+    access: Option<Access>,
+    /// Returns a `Reset` of the running watch, and whether the token still has those rules. The watch waits meanwhile.
+    checking: Option<LocalBoxFuture<'static, (WatchEvent, bool)>>,
     queued: Option<Event>,
     holds: StreamMap<ServiceName, Watcher>,
     holds_max: usize,
@@ -229,6 +233,8 @@ impl QuorateSource {
             gate: Gate::default(),
             unproved: None,
             is_continued: false,
+            access: None,
+            checking: None,
             queued: None,
             holds: StreamMap::new(),
             holds_max: HOLDS_MAX.min(ALL_HOLDS_MAX / workers),
@@ -276,13 +282,21 @@ impl QuorateSource {
                     Ok(start) => self.open(start),
                     Err(error) => Some(self.fail(error)),
                 },
-                event = next_event(self.watcher.as_mut()) => match event {
-                    Ok(event) => self.apply(event),
+                event = next_event(self.watcher.as_mut()), if self.checking.is_none() => match event {
+                    Ok(event @ WatchEvent::Reset { reason: ResetReason::Large | ResetReason::Slow, .. }) => {
+                        self.check_rules(event);
+                        None
+                    }
+                    Ok(event) => self.apply(event, false),
                     Err(error) => {
                         self.watcher = None;
                         Some(self.fail(self.cluster.side.error(&error)))
                     }
                 },
+                Some((event, has_same_rules)) = OptionFuture::from(self.checking.as_mut()) => {
+                    self.checking = None;
+                    self.apply(event, has_same_rules)
+                }
                 Some((service, event)) = self.holds.next() => {
                     if event.is_err() {
                         self.holds.remove(&service);
@@ -294,6 +308,13 @@ impl QuorateSource {
                 return event;
             }
         }
+    }
+
+    /// A watch resumes without a reset after its token has lost rules, so its next state can lack their services.
+    fn check_rules(&mut self, reset: WatchEvent) {
+        let (cluster, known) = (self.cluster.clone(), self.access.clone());
+        let check = async move { (reset, cluster.access().await.is_ok_and(|it| Some(it) == known)) };
+        self.checking = Some(check.boxed_local());
     }
 
     fn fail(&mut self, error: Error) -> Event {
@@ -315,7 +336,7 @@ impl QuorateSource {
         let previous = self.watcher.replace(watch.acknowledge_by_hand().open());
         self.replaced = self.replaced.take().or(previous);
         self.generation += 1;
-        self.gate = start.gate;
+        (self.gate, self.access, self.checking) = (start.gate, Some(start.access.clone()), None);
         self.nodes.clone_from(&start.nodes);
         let cluster = self.cluster.clone();
         self.opening = cluster
@@ -324,13 +345,13 @@ impl QuorateSource {
         (self.generation == 1).then_some(Event::Listed(start.services))
     }
 
-    fn apply(&mut self, event: WatchEvent) -> Option<Event> {
+    /// `continues` is set for a reset of the running watch with the same rules.
+    fn apply(&mut self, event: WatchEvent, continues: bool) -> Option<Event> {
         self.replaced = None;
         let is_fresh = self.gate.admits(&event, Instant::now());
         match event {
-            WatchEvent::Reset { instances, reason, .. } => {
-                let is_of_running_watch = matches!(reason, ResetReason::Large | ResetReason::Slow);
-                self.is_continued = is_of_running_watch && (self.unproved.is_none() || self.is_continued);
+            WatchEvent::Reset { instances, .. } => {
+                self.is_continued = continues && (self.unproved.is_none() || self.is_continued);
                 let items = self.unproved.insert(Items::new());
                 // Each instance is freed after its conversion.
                 items.extend(

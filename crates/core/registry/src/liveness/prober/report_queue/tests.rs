@@ -271,7 +271,7 @@ async fn stable_check_waits_for_a_flapping_neighbour_for_a_minute_at_most() {
     rig.register(instances(4_999), |_| {});
     rig.register([flapping.clone(), stable.clone()], |it| set_large_weight(it, None));
     rig.flap(&flapping).await;
-    for (seconds, expected) in [(0, false), (30, false), (60, true), (59, false)] {
+    for (seconds, expected) in [(0, false), (59, false), (60, true)] {
         rig.passes_for = Duration::from_secs(seconds);
         assert_eq!(rig.is_proposed(&stable, Verdict::Passing, None).await, expected);
         rig.passes_for = Duration::ZERO;
