@@ -22,11 +22,11 @@ pub(crate) struct LoadFiguresView {
     calls: u64,
     failed: u64,
     calls_per_second: f64,
-    p50_ms: f64,
-    p99_ms: f64,
-    max_ms: f64,
+    p50_ms: Option<f64>,
+    p99_ms: Option<f64>,
+    max_ms: Option<f64>,
     server_cpu_seconds_per_1000: Option<f64>,
-    bench_cpu_seconds_per_1000: f64,
+    bench_cpu_seconds_per_1000: Option<f64>,
     rss_mib: Option<f64>,
     notes: Vec<String>,
 }
@@ -40,9 +40,9 @@ const COLUMNS: &[Column<LoadFiguresView>] = &[
     Column::wide("CALLERS", |figures| figures.callers.to_string()),
     Column::new("CALLS/S", |figures| figures.calls_per_second.to_string()),
     Column::new("FAILED", |figures| figures.failed.to_string()),
-    Column::new("P50 MS", |figures| figures.p50_ms.to_string()),
-    Column::new("P99 MS", |figures| figures.p99_ms.to_string()),
-    Column::new("MAX MS", |figures| figures.max_ms.to_string()),
+    Column::new("P50 MS", |figures| value_or_dash(figures.p50_ms)),
+    Column::new("P99 MS", |figures| value_or_dash(figures.p99_ms)),
+    Column::new("MAX MS", |figures| value_or_dash(figures.max_ms)),
     Column::wide("CPU S/1000", |figures| {
         value_or_dash(figures.server_cpu_seconds_per_1000)
     }),
@@ -57,6 +57,7 @@ impl View for LoadFiguresView {
 
 impl From<&LoadFigures> for LoadFiguresView {
     fn from(figures: &LoadFigures) -> Self {
+        let of_calls = |figure| (figures.calls > 0).then(|| rounded_figure(figure));
         Self {
             peer: "quorate",
             version: figures.version.clone(),
@@ -66,11 +67,11 @@ impl From<&LoadFigures> for LoadFiguresView {
             calls: figures.calls,
             failed: figures.failed,
             calls_per_second: rounded_figure(figures.calls_per_second),
-            p50_ms: rounded_figure(figures.p50_ms),
-            p99_ms: rounded_figure(figures.p99_ms),
-            max_ms: rounded_figure(figures.max_ms),
-            server_cpu_seconds_per_1000: figures.server_cpu_seconds_per_1000.map(rounded_figure),
-            bench_cpu_seconds_per_1000: rounded_figure(figures.bench_cpu_seconds_per_1000),
+            p50_ms: of_calls(figures.p50_ms),
+            p99_ms: of_calls(figures.p99_ms),
+            max_ms: of_calls(figures.max_ms),
+            server_cpu_seconds_per_1000: figures.server_cpu_seconds_per_1000.and_then(of_calls),
+            bench_cpu_seconds_per_1000: of_calls(figures.bench_cpu_seconds_per_1000),
             rss_mib: figures.rss_mib.map(rounded_figure),
             notes: figures.notes.clone(),
         }
@@ -100,5 +101,10 @@ mod tests {
             notes: vec!["a call failed: no leader".to_owned()],
         };
         check("bench-load", &LoadFiguresView::from(&figures));
+        let failed = LoadFiguresView::from(&LoadFigures { calls: 0, ..figures });
+        assert_eq!(
+            [failed.p50_ms, failed.max_ms, failed.server_cpu_seconds_per_1000],
+            [None; 3]
+        );
     }
 }
