@@ -10,6 +10,7 @@
 mod connection;
 mod costly_writes;
 mod discovery;
+mod eureka_deltas;
 mod floods;
 mod lapses;
 mod member;
@@ -32,6 +33,7 @@ use tokio::{
 use crate::{
     consul,
     dns::{DnsClient, resolvers::is_isolated_as},
+    eureka,
     http::client::HttpApi,
 };
 use connection::Connection;
@@ -121,6 +123,7 @@ impl Site {
         let listen = format!("--listen-consul={}", consul::address(&cluster, 1));
         let dns = format!("--listen-dns={}", DnsClient::of(&cluster, 1).0);
         let (addresses, mut flags) = (cluster.addresses(1), vec!["--bootstrap".to_owned(), listen]);
+        flags.push(format!("--listen-eureka={}", eureka::address(&cluster, 1)));
         flags.extend((file_key == Some("dns_token_file")).then_some(dns));
         cluster.add_with(environment, addresses, &flags).wait_ready().await;
         let admin = HttpApi::of(cluster.member(1)).with_token(ADMIN_TOKEN);

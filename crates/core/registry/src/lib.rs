@@ -55,7 +55,7 @@ pub use access::{
 pub use batch::{BatchOutcomes, Done};
 pub use catalog::{
     available::{AvailableInstances, ServiceState, ServiceVersion},
-    follower::{CatalogChange, CatalogFollower},
+    follower::CatalogFollower,
     indexed_services::{ChangedService, IndexedServices, ServiceDifferences},
     mirrors::OriginStatus,
     names::InstancesVersion,
@@ -91,7 +91,8 @@ pub use quorate_consensus::{
 pub use quorate_state::Sender;
 pub use quorate_tls::TlsMode;
 pub use quorate_watch::{
-    Awaited, Batch as ChangeBatch, Dismissal, ProxyClient, ProxySession, ProxyStatus, Waiter, WrittenScope, lower_case,
+    Awaited, CatalogChange, ChangeBatch, Dismissal, ProxyClient, ProxySession, ProxyStatus, Waiter, WrittenScope,
+    lower_case,
 };
 pub use quotas::{ReadableUsage, TokenCount, UsageReport};
 pub use registry::{Parts, Registry};

@@ -84,16 +84,6 @@ impl Format {
 // === impl Batch ===
 
 impl Batch {
-    /// The batch that a watcher of all instances receives, for the tests of indexes.
-    #[doc(hidden)]
-    pub fn of_changes(revision: Revision, changes: Vec<InstanceChange>) -> Self {
-        let item = |change: InstanceChange| match change.after {
-            Some(_) => Item::Put(Arc::new(SharedChange::new(change))),
-            None => Item::Deleted(Arc::new(SharedChange::new(change))),
-        };
-        Self::new(Epoch::ZERO, revision, changes.into_iter().map(item).collect())
-    }
-
     pub(crate) fn new(epoch: Epoch, revision: Revision, items: Vec<Item>) -> Self {
         Self {
             epoch,
@@ -193,6 +183,14 @@ impl SharedGuardChange {
 // === impl Item ===
 
 impl Item {
+    /// A change without a filter.
+    pub(crate) fn of(shared: &Arc<SharedChange>) -> Self {
+        match shared.change.after {
+            Some(_) => Self::Put(Arc::clone(shared)),
+            None => Self::Deleted(Arc::clone(shared)),
+        }
+    }
+
     /// The added or changed instance, if this is one.
     pub fn put(&self) -> Option<&ResolvedInstance> {
         match self {

@@ -2,13 +2,13 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::Ordering},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak, atomic::Ordering},
     time::Duration,
 };
 
 use quorate_model::{
-    Clock, Epoch, ErasedArc, GuardScope, ReadableServices, ResetReason, ResumePoint, Revision, ServiceKey, SessionId,
-    SubscriptionId, VisibleTarget, WatchScope,
+    Clock, Epoch, ErasedArc, GuardScope, NamespaceName, ReadableServices, ResetReason, ResumePoint, Revision,
+    ServiceKey, SessionId, SubscriptionId, VisibleTarget, WatchScope,
 };
 use tokio::{
     sync::watch,
@@ -16,7 +16,7 @@ use tokio::{
 };
 
 use crate::{
-    Delivery, Limits, StateSnapshot, WrittenScope,
+    Delivery, Follower, Limits, StateSnapshot, WrittenScope,
     counters::{Counters, HubStatus},
     delivery::Deliveries,
     disconnected::{AckStatus, DisconnectedSession, DisconnectedSessions},
@@ -74,6 +74,7 @@ struct Core {
     processed: Revision,
     ring: Ring,
     topics: Topics,
+    followers: Vec<Weak<Follower>>,
     /// The limit for the size of all topic logs together.
     topics_len_max: usize,
     /// The limit for the number of topics.
@@ -118,6 +119,7 @@ impl Hub {
                 processed: Revision::ZERO,
                 ring: Ring::new(limits),
                 topics: Topics::default(),
+                followers: Vec::new(),
                 topics_len_max: limits.topics_len_max(),
                 topics_max: limits.topics_max,
                 closing: BTreeSet::new(),
@@ -173,7 +175,11 @@ impl Hub {
     /// Opens a session for a stream. `None` if the limit of sessions is reached.
     pub fn open_session(&self, watcher: Watcher) -> Option<WatchSession> {
         self.count_session()?;
-        Some(self.new_session(watcher, true))
+        let mut core = self.core();
+        core.next_session += 1;
+        let session = Arc::new(Session::new(core.next_session, watcher));
+        drop(core);
+        Some(WatchSession::new(self.clone(), session))
     }
 
     /// `None` if the limit of sessions is reached.
@@ -188,24 +194,12 @@ impl Hub {
         self.notify_ack_waiters();
     }
 
-    /// Opens a session for an index of this member. Limits, the status and the propagation barrier count only clients.
-    pub fn open_internal_session(&self) -> WatchSession {
-        let watcher = Watcher {
-            client: None,
-            session: None,
-            address: String::new(),
-        };
-        let mut session = self.new_session(watcher, false);
-        session.close_on_drop();
-        session
-    }
-
-    fn new_session(&self, watcher: Watcher, has_client: bool) -> WatchSession {
-        let mut core = self.core();
-        core.next_session += 1;
-        let session = Arc::new(Session::new(core.next_session, watcher, has_client));
-        drop(core);
-        WatchSession::new(self.clone(), session)
+    /// Follows the changes of `namespaces`, for an index of this member. The first change is a replacement.
+    pub fn follow(&self, namespaces: Vec<NamespaceName>) -> Arc<Follower> {
+        let (follower, mut core) = (Follower::new(namespaces, self.shared.limits), self.core());
+        core.followers.retain(|it| it.strong_count() > 0);
+        core.followers.push(Arc::downgrade(&follower));
+        follower
     }
 
     /// Registers a state snapshot that is being sent to a watcher with these permissions. `None` if memory is short.
@@ -289,8 +283,7 @@ impl Hub {
         let may_read = |it: &ReadableServices| it.within(&services).reaches(services.namespace());
         let absent = core.disconnected.lagging(is_affected, may_read, revision, now);
         drop(core);
-        let sessions = least_acknowledged(&subscribers)
-            .filter(|(session, _)| session.has_client && !closing.contains(&session.number));
+        let sessions = least_acknowledged(&subscribers).filter(|(session, _)| !closing.contains(&session.number));
         let sessions: Vec<_> = sessions.collect();
         let current = sessions.iter().filter(|(_, acknowledged)| *acknowledged >= revision);
         let current: Vec<_> = current.map(|(session, _)| session.number).collect();
@@ -347,16 +340,13 @@ impl Hub {
         core.disconnected.clear_refused(session.number, &watched.into());
         let subscription = Arc::new(Subscription::new(id, Arc::clone(&topic), Arc::clone(session), progress));
         topic.subscribe(Arc::clone(&subscription));
-        self.shared
-            .counters
-            .subscriptions
-            .fetch_add(session.has_client.into(), Ordering::Relaxed);
+        self.shared.counters.subscriptions.fetch_add(1, Ordering::Relaxed);
         Ok(subscription)
     }
 
     pub(crate) fn unsubscribe(&self, subscription: &Arc<Subscription>) {
         self.core().remove(subscription);
-        self.count_removed(subscription);
+        self.count_removed();
     }
 
     /// Ends a subscription. The client may continue to use its state. The hub records it for a while, like a
@@ -369,13 +359,11 @@ impl Hub {
         core.disconnected
             .add_refused(session.number, client, subscription.acknowledged(), now);
         drop(core);
-        self.count_removed(subscription);
+        self.count_removed();
     }
 
-    fn count_removed(&self, subscription: &Subscription) {
-        if subscription.session().has_client {
-            self.shared.counters.subscriptions.fetch_sub(1, Ordering::Relaxed);
-        }
+    fn count_removed(&self) {
+        self.shared.counters.subscriptions.fetch_sub(1, Ordering::Relaxed);
     }
 
     /// Removes a session. If it has disconnected, it is recorded for a while, beginning in the same step: a concurrent
@@ -391,10 +379,8 @@ impl Hub {
             }
         }
         self.core().closing.remove(&session.number);
-        if session.has_client {
-            counters.subscriptions.fetch_sub(subscriptions.len(), Ordering::Relaxed);
-            counters.sessions.fetch_sub(1, Ordering::Relaxed);
-        }
+        counters.subscriptions.fetch_sub(subscriptions.len(), Ordering::Relaxed);
+        counters.sessions.fetch_sub(1, Ordering::Relaxed);
         self.notify_ack_waiters();
     }
 
@@ -488,6 +474,9 @@ impl Core {
                 topic.push(batch);
             }
         }
+        for follower in self.followers.iter().filter_map(Weak::upgrade) {
+            follower.push(entry);
+        }
         self.processed = entry.revision;
         if !entry.resets.is_empty() {
             let affected = self.topics.all().filter(|topic| entry.resets.affect(&topic.watched));
@@ -518,6 +507,9 @@ impl Core {
         self.ring.clear(revision);
         for topic in self.topics.all() {
             topic.reset(revision, reason);
+        }
+        for follower in self.followers.iter().filter_map(Weak::upgrade) {
+            follower.replace();
         }
     }
 

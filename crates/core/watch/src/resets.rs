@@ -1,9 +1,8 @@
 //! The scopes in which an entry has changed more than it lists. One node can have any number of services.
 
-use quorate_model::{Resync, ServiceKey, VisibleTarget, WatchScope};
+use quorate_model::{ReadableServices, Resync, ServiceKey, VisibleTarget, WatchScope};
 
-/// The services that are compared with the permissions of each watcher of a namespace or a prefix, and with each proxy.
-/// With more services, all of these resync.
+/// The services that are marked for proxies one by one. With more services, each proxy compares all its services.
 pub(crate) const COMPARED_MAX: usize = 1_024;
 
 #[derive(Debug, Default)]
@@ -35,6 +34,11 @@ impl Resets {
         size_of_val(self.services.as_slice()) + size_of_val(self.wider.as_slice())
     }
 
+    pub(crate) fn scopes(&self) -> impl Iterator<Item = Resync> {
+        let services = self.services.iter().cloned().map(WatchScope::Service);
+        services.map(Resync::Scope).chain(self.wider.iter().cloned())
+    }
+
     /// The services, unless there are wider scopes or too many services.
     pub(crate) fn few_services(&self) -> Option<&[ServiceKey]> {
         (self.wider.is_empty() && self.services.len() <= COMPARED_MAX).then_some(&self.services)
@@ -50,18 +54,25 @@ impl Resets {
             WatchScope::Prefix(namespace, prefix) => (namespace, prefix.as_str()),
             WatchScope::Namespace(namespace) => (namespace, ""),
         };
-        let start = (self.services).partition_point(|key| (&key.namespace, key.service.as_str()) < (namespace, first));
-        let in_scope = self.services[start..]
-            .iter()
-            .take_while(|key| watched.scope.covers(key));
+        // The watched services of one pattern are consecutive, so only the first candidate counts.
+        let is_affected_from = |first: &str| {
+            let is_before = |key: &ServiceKey| (&key.namespace, key.service.as_str()) < (namespace, first);
+            let candidate = self.services.get(self.services.partition_point(is_before));
+            candidate.is_some_and(|key| watched.covers(key))
+        };
         self.wider.iter().any(|it| it.touches(&watched.scope))
-            || (in_scope.enumerate()).any(|(number, key)| number >= COMPARED_MAX || watched.covers(key))
+            || match &watched.readable {
+                ReadableServices::All => is_affected_from(first),
+                ReadableServices::Matching(patterns) => {
+                    (patterns.iter()).any(|pattern| is_affected_from(first.max(pattern.service_name().0)))
+                }
+            }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use quorate_model::{Filter, ReadableServices};
+    use quorate_model::Filter;
 
     use super::*;
 
@@ -87,7 +98,13 @@ mod tests {
             (prefix("a-49"), "default/*", [false, true]),
             (prefix("b"), "default/*", [false, false]),
             (WatchScope::Namespace(namespace.clone()), "default/a-9", [true, true]),
-            (WatchScope::Namespace(namespace.clone()), "default/b*", [false, true]),
+            (WatchScope::Namespace(namespace.clone()), "default/b*", [false, false]),
+            (
+                WatchScope::Namespace(namespace.clone()),
+                "default/a-4999",
+                [false, true],
+            ),
+            (prefix("a-"), "default/a-49*", [false, true]),
             (
                 WatchScope::Namespace("other".parse().unwrap()),
                 "other/*",

@@ -86,6 +86,11 @@ impl EntryChanges {
         self.changes
     }
 
+    /// The approximate size in bytes.
+    pub(crate) fn len(&self) -> usize {
+        self.len
+    }
+
     /// Returns whether there are changes other than those of instances.
     fn is_cross_service(&self) -> bool {
         !self.resets.is_empty() || !self.guards.is_empty()

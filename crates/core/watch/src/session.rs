@@ -34,8 +34,6 @@ pub struct Watcher {
 pub(crate) struct Session {
     pub(crate) number: u64,
     pub(crate) watcher: Watcher,
-    /// False if the member itself reads the session: see [`Hub::open_internal_session`].
-    pub(crate) has_client: bool,
     /// The services that the client could read when it subscribed, if that is known.
     readable: Mutex<Option<ReadableServices>>,
     dirty: Mutex<Dirty>,
@@ -82,11 +80,10 @@ pub struct AckBeyondSent {
 // === impl Session ===
 
 impl Session {
-    pub(crate) fn new(number: u64, watcher: Watcher, has_client: bool) -> Self {
+    pub(crate) fn new(number: u64, watcher: Watcher) -> Self {
         Self {
             number,
             watcher,
-            has_client,
             readable: Mutex::default(),
             dirty: Mutex::default(),
             woken: Notify::new(),

@@ -1,6 +1,7 @@
 //! The hub, compared with a model of the whole catalog.
 
 mod bounds;
+mod followers;
 
 use std::{
     collections::BTreeMap,

@@ -20,7 +20,7 @@ use quorate_consul_mapping::{
 };
 use quorate_model::{Clock, InstanceChange, InstanceKey, OriginName, ResolvedInstance, Revision, ServiceKey};
 use quorate_registry::{
-    CatalogChange, CatalogFollower, ChangeBatch, Error, IndexedServices, ReadableCatalog, Registry, ServiceChanges,
+    CatalogChange, CatalogFollower, ChangeBatch, IndexedServices, ReadableCatalog, Registry, ServiceChanges,
 };
 
 use super::mapping::{checks, view::is_listed};
@@ -83,12 +83,12 @@ struct Subscription<'a> {
 // === impl Index ===
 
 impl Index {
-    pub(crate) fn new(registry: &Registry) -> Result<Self, Error> {
-        Ok(Self {
-            follower: registry.follow([SERVICES.clone(), NODES.clone()])?,
+    pub(crate) fn new(registry: &Registry) -> Self {
+        Self {
+            follower: registry.follow([SERVICES.clone(), NODES.clone()]),
             clock: Arc::clone(registry.clock()),
             entries: Mutex::default(),
-        })
+        }
     }
 
     /// Applies changes as they arrive. Never returns.
@@ -119,28 +119,23 @@ impl Index {
     /// Locks the entries, and applies the changes that have arrived.
     pub(crate) fn entries(&self) -> MutexGuard<'_, Entries> {
         let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
-        let (mut replaced, mut batches) = (None, Vec::new());
-        while let Some(change) = self.follower.pull() {
-            match change {
-                CatalogChange::Replaced(catalog) => replaced = Some(catalog),
-                CatalogChange::Batches(pulled) => batches.extend(pulled),
-            }
-        }
-        let services = batches.iter().flat_map(|batch| ServiceChanges::of(batch));
-        if services.flat_map(|it| it.single()).nth(BACKLOG_MAX).is_some() {
-            replaced = Some(self.follower.catalog());
+        let (mut is_replaced, mut batches) = match self.follower.pull() {
+            CatalogChange::Replaced => (true, Vec::new()),
+            CatalogChange::Batches(batches) => (false, batches),
+        };
+        batches.retain(|batch| batch.revision > entries.built_at);
+        is_replaced |= batches.iter().any(|batch| !batch.unlisted.is_empty());
+        let services = batches.iter().flat_map(ServiceChanges::of);
+        is_replaced |= services.flat_map(|it| it.single()).nth(BACKLOG_MAX).is_some();
+        let now = self.clock.now();
+        if is_replaced {
             let items = batches.iter().flat_map(|batch| batch.items.iter());
             for after in items.filter_map(|item| item.instance()?.after.as_ref()) {
                 entries.deadlines.note_recoveries(after);
             }
+            entries.rebuild(&self.follower.catalog(), now);
+            batches.clear();
         }
-        let now = self.clock.now();
-        if let Some(catalog) = replaced {
-            entries.rebuild(&catalog, now);
-        }
-        batches.retain(|batch| batch.revision > entries.built_at);
-        // Nodes and services arrive separately, and a node affects the services that it has at that revision.
-        batches.sort_by_key(|batch| batch.revision);
         for batch in &batches {
             entries.apply_batch(batch, now);
         }

@@ -24,7 +24,7 @@ use std::sync::{Arc, Mutex};
 
 use axum::{Router, extract::Request};
 use quorate_gateway::Gateway;
-use quorate_registry::{Error, Registry, TaskPolicy};
+use quorate_registry::{Registry, TaskPolicy};
 use rand::rngs::StdRng;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -69,11 +69,11 @@ struct Shared {
 }
 
 /// The routes of the Consul API, for a listener of their own.
-pub fn router(parts: Parts) -> Result<Router, Error> {
+pub fn router(parts: Parts) -> Router {
     let shared = Arc::new(Shared {
         gateway: parts.gateway,
         readiness: parts.registry.readiness(),
-        index: Index::new(&parts.registry)?,
+        index: Index::new(&parts.registry),
         responses: ResponseCache::new(CACHE_LEN_MAX),
         key_responses: keys::ResponseCache::new(keys::CACHE_LEN_MAX),
         key_queries: keys::Counters::default(),
@@ -91,5 +91,5 @@ pub fn router(parts: Parts) -> Result<Router, Error> {
     tasks.spawn("consul-expiry", TaskPolicy::Essential, async move {
         expiry::run(&expiring, &registry).await;
     });
-    Ok(Router::new().fallback(move |request: Request| routes::respond(Arc::clone(&shared), request)))
+    Router::new().fallback(move |request: Request| routes::respond(Arc::clone(&shared), request))
 }

@@ -103,8 +103,11 @@ impl Catalog {
         if instance.main_endpoint().is_none() || instance.is_idle() || instance.liveness() == Liveness::Lapsed {
             return self.remove(&name, instance.key(), changed_at);
         }
-        if changed_at.is_some() && self.application(&name.app, &ReadableServices::All).next().is_none() {
-            self.history.gaps.application = changed_at;
+        let service = instance.key().service_key();
+        if changed_at.is_some() && !self.services.contains_key(&service) {
+            self.history
+                .gaps
+                .record(&service.service, |gaps| gaps.application = changed_at);
         }
         let status = Status::of(&instance);
         let entry = Arc::new(Entry { name, instance, status });
@@ -118,7 +121,7 @@ impl Catalog {
             Err(index) => {
                 namesakes.reserve_exact(1);
                 namesakes.insert(index, Arc::clone(&entry));
-                *self.services.entry(entry.key().service_key()).or_default() += 1;
+                *self.services.entry(service).or_default() += 1;
                 Action::Added
             }
         };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use quorate_gateway::Reason;
 use quorate_model::{NamespaceName, ReadableServices, Revision};
-use quorate_registry::{CatalogFollower, Error, Registry, TaskPolicy};
+use quorate_registry::{CatalogFollower, Registry, TaskPolicy};
 use tokio::{
     sync::{mpsc, oneshot},
     task::coop::consume_budget,
@@ -42,15 +42,15 @@ struct Following {
 // === impl Follower ===
 
 impl Follower {
-    pub(crate) fn start(registry: &Registry) -> Result<Self, Error> {
-        let changes = Arc::new(registry.follow([NamespaceName::default()])?);
+    pub(crate) fn start(registry: &Registry) -> Self {
+        let changes = Arc::new(registry.follow([NamespaceName::default()]));
         let (requests, received) = mpsc::channel(ARRIVING_MAX);
         let following = Following {
             changes: Arc::clone(&changes),
             index: Index::new(Arc::clone(registry.clock())),
         };
         (registry.tasks()).spawn("eureka-catalog", TaskPolicy::Essential, following.run(received));
-        Ok(Self { changes, requests })
+        Self { changes, requests }
     }
 
     /// The current state, in which the `shown` services contain a revision that this member has applied.
@@ -77,8 +77,8 @@ impl Following {
         let (mut arrived, mut waiting) = (Vec::new(), Vec::new());
         loop {
             // Pulled at once, so that further changes cannot delay the waiting requests.
-            let pulled = std::iter::from_fn(|| self.changes.pull()).collect();
-            self.index.apply_pulled(pulled).await;
+            let pulled = self.changes.pull();
+            self.index.apply_pulled(pulled, &self.changes.catalog()).await;
             let begin = |(shown, sender): Request| (self.index.outdated().begin_wait(shown), sender);
             waiting.extend(arrived.drain(..).map(begin));
             waiting = self.respond(waiting).await;

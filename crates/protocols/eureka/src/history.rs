@@ -1,10 +1,17 @@
 //! The last change of each instance that has changed recently, and the removals of a longer time.
+//!
+//! At a limit, only the services that exceed their share lose changes, and only their readers have gaps.
 
-use std::{sync::Arc, time::Duration};
+mod gaps;
+mod shares;
+
+use std::{mem, sync::Arc, time::Duration};
 
 use imbl::{OrdMap, Vector};
-use quorate_model::InstanceKey;
+use quorate_model::{InstanceKey, ReadableServices, ServiceName};
 
+pub(crate) use self::gaps::Gaps;
+use self::{gaps::GapsByService, shares::Use};
 use crate::catalog::Entry;
 
 /// How long deltas contain a change, as in Eureka: six default intervals of clients.
@@ -47,25 +54,12 @@ pub(crate) struct History {
     changes: OrdMap<u64, Change>,
     numbers: OrdMap<InstanceKey, u64>,
     last_number: u64,
-    /// The time of the newest change that was dropped while it was recent.
-    dropped_at: Option<Duration>,
+    /// The time of the last call of `expire`.
+    expired_at: Duration,
     /// Oldest first.
     removals: Vector<Change>,
     removals_len: usize,
-    pub(crate) gaps: Gaps,
-}
-
-/// The newest events that a client cannot take from the recent changes.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Gaps {
-    /// The time of a change that only a full delta contains.
-    pub(crate) change: Option<Duration>,
-    /// The time of a removal that no full delta contains.
-    pub(crate) removal: Option<Duration>,
-    /// The time of the first instance of an application, which the Python client ignores in any delta.
-    pub(crate) application: Option<Duration>,
-    /// The time of a restart or an installed snapshot, whose changes any client may have missed.
-    pub(crate) replacement: Option<Duration>,
+    pub(crate) gaps: GapsByService,
 }
 
 // === impl Action ===
@@ -86,6 +80,10 @@ impl Change {
     fn row_len(&self) -> usize {
         ROW_LEN + self.entry.instance.spec().encoded_len()
     }
+
+    fn service(&self) -> &ServiceName {
+        &self.entry.key().service
+    }
 }
 
 // === impl History ===
@@ -104,43 +102,80 @@ impl History {
         if action == Action::Deleted {
             self.removals_len += change.row_len();
             self.removals.push_back(change.clone());
-            self.forget_removals(at);
+            self.limit_removals();
         }
         self.changes.insert(self.last_number, change);
-        if self.changes.len() > CHANGES_MAX {
-            self.dropped_at = self.pop_oldest();
+        self.limit_changes();
+    }
+
+    fn limit_changes(&mut self) {
+        if self.changes.len() <= CHANGES_MAX {
+            return;
+        }
+        let uses = self.changes.iter().map(|(number, change)| Use {
+            name: change.service().as_str(),
+            len: 1,
+            value: *number,
+        });
+        for number in shares::displaced(uses.collect(), CHANGES_MAX) {
+            self.forget_change(number, true);
         }
     }
 
-    /// Drops the changes that are no longer recent. Returns whether there were any.
+    fn limit_removals(&mut self) {
+        if self.removals_len <= REMOVALS_LEN_MAX {
+            return;
+        }
+        let removals = mem::take(&mut self.removals);
+        let uses = removals.iter().enumerate().map(|(position, removal)| Use {
+            name: removal.service().as_str(),
+            len: removal.row_len(),
+            value: position,
+        });
+        let displaced = shares::displaced(uses.collect(), REMOVALS_LEN_MAX);
+        for (position, removal) in removals.into_iter().enumerate() {
+            if displaced.binary_search(&position).is_ok() {
+                self.forget_removal(&removal);
+            } else {
+                self.removals.push_back(removal);
+            }
+        }
+    }
+
+    /// Drops the changes that are no longer recent, and the old removals. Returns whether a delta may differ afterwards.
     pub(crate) fn expire(&mut self, now: Duration) -> bool {
-        let is_old = |at: Duration| at + RETENTION <= now;
-        let mut has_expired = self.dropped_at.take_if(|at| is_old(*at)).is_some();
-        while self.changes.get_min().is_some_and(|(_, change)| is_old(change.at)) {
-            has_expired |= self.pop_oldest().is_some();
-        }
-        self.forget_removals(now) || has_expired
-    }
-
-    /// Drops the removals beyond their limits. Returns whether there were any.
-    fn forget_removals(&mut self, now: Duration) -> bool {
-        let count = self.removals.len();
-        while let Some(oldest) = self.removals.front()
-            && (self.removals_len > REMOVALS_LEN_MAX || oldest.at + REMOVAL_RETENTION <= now)
+        let (was_complete, counts) = (self.is_complete(&ReadableServices::All), self.counts());
+        self.expired_at = now;
+        while let Some((number, oldest)) = self.changes.get_min()
+            && oldest.at + RETENTION <= now
         {
-            self.removals_len -= oldest.row_len();
-            self.gaps.removal = self.gaps.removal.max(Some(oldest.at));
-            self.removals.pop_front();
+            self.forget_change(*number, false);
         }
-        self.removals.len() < count
+        while self.removals.front().is_some_and(|it| it.at + REMOVAL_RETENTION <= now)
+            && let Some(oldest) = self.removals.pop_front()
+        {
+            self.forget_removal(&oldest);
+        }
+        !was_complete || self.counts() != counts
     }
 
-    fn pop_oldest(&mut self) -> Option<Duration> {
-        let number = self.changes.get_min()?.0;
-        let oldest = self.changes.remove(&number)?;
-        self.numbers.remove(oldest.entry.key());
-        self.gaps.change = self.gaps.change.max(Some(oldest.at));
-        Some(oldest.at)
+    fn counts(&self) -> (usize, usize) {
+        (self.changes.len(), self.removals.len())
+    }
+
+    fn forget_change(&mut self, number: u64, is_recent: bool) {
+        if let Some(change) = self.changes.remove(&number) {
+            self.numbers.remove(change.entry.key());
+            self.gaps.record(change.service(), |gaps| {
+                (gaps.change, gaps.dropped) = (Some(change.at), is_recent.then_some(change.at));
+            });
+        }
+    }
+
+    fn forget_removal(&mut self, removal: &Change) {
+        self.removals_len -= removal.row_len();
+        self.gaps
+            .record(removal.service(), |gaps| gaps.removal = Some(removal.at));
     }
 
     pub(crate) fn changes(&self) -> impl Iterator<Item = &Change> {
@@ -152,8 +187,9 @@ impl History {
         self.removals.iter().map(|removal| &*removal.entry)
     }
 
-    /// Whether it contains all recent changes.
-    pub(crate) fn is_complete(&self) -> bool {
-        self.dropped_at.is_none()
+    /// Whether the history contains all recent changes of the readable services.
+    pub(crate) fn is_complete(&self, readable: &ReadableServices) -> bool {
+        let dropped_at = self.gaps.of(readable).dropped;
+        dropped_at.is_none_or(|at| at + RETENTION <= self.expired_at)
     }
 }

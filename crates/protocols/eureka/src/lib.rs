@@ -36,7 +36,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use axum::{Router, extract::Request};
 use quorate_gateway::Gateway;
-use quorate_registry::{Error, Registry};
+use quorate_registry::Registry;
 use rand::rngs::StdRng;
 
 use follower::Follower;
@@ -73,13 +73,13 @@ impl Shared {
 }
 
 /// The routes of the Eureka API, for a listener of their own.
-pub fn router(parts: Parts) -> Result<Router, Error> {
+pub fn router(parts: Parts) -> Router {
     let shared = Arc::new(Shared {
         gateway: parts.gateway,
-        follower: Follower::start(&parts.registry)?,
+        follower: Follower::start(&parts.registry),
         responses: Arc::new(Responses::new()),
         random: Mutex::new(parts.random),
         repairs: Mutex::default(),
     });
-    Ok(Router::new().fallback(move |request: Request| routes::respond(Arc::clone(&shared), request)))
+    Router::new().fallback(move |request: Request| routes::respond(Arc::clone(&shared), request))
 }

@@ -119,7 +119,7 @@ impl Query {
         let recent = |hash: &str| {
             let rows = catalog
                 .history
-                .is_complete()
+                .is_complete(&self.readable)
                 .then(|| changes(catalog, &self.readable))?;
             Some(write(version, hash, &rows, DELTA_FITS)).filter(DELTA_FITS)
         };

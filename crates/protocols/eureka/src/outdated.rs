@@ -12,6 +12,9 @@ use quorate_model::{InstanceChange, ReadableServices, ServiceKey};
 
 use crate::{history::CHANGES_MAX, names};
 
+/// The changes that each outdated service can defer although other services have reached the common limit.
+const DEFERRED_RESERVE: usize = 16;
+
 /// The services that a response can contain.
 #[derive(Debug, Clone)]
 pub(crate) struct Shown {
@@ -84,7 +87,8 @@ impl Outdated {
 
     /// Retains a change of an outdated service. Returns false if there are more changes than a delta can have.
     pub(crate) fn defer(&mut self, key: &ServiceKey, change: &InstanceChange) -> bool {
-        let Some(service) = self.services.get_mut(key).filter(|_| self.deferred_count < CHANGES_MAX) else {
+        let has_room = |it: &&mut Service| self.deferred_count < CHANGES_MAX || it.deferred.len() < DEFERRED_RESERVE;
+        let Some(service) = self.services.get_mut(key).filter(has_room) else {
             return false;
         };
         service.deferred.push(change.clone());

@@ -55,7 +55,7 @@ pub(crate) async fn delta(request: &Request<'_>) -> Result<Response, Refusal> {
         Format::Json => drawn.and(Some(Repair::Refresh)),
         Format::Xml => {
             let (applied, readable) = begin(request).await?;
-            let gaps = shared.follower.latest(applied).await?.history.gaps;
+            let gaps = shared.follower.latest(applied).await?.history.gaps.of(&readable);
             let (host, now) = (Host::of(request), call.registry().clock().now());
             shared.repairs().select(host, &readable, gaps, now, drawn)
         }

@@ -38,6 +38,9 @@ const RARE_REFRESH_INTERVAL: u32 = 50;
 /// Limits the records to about 10 MiB. Further hosts get only the random repairs, even after a failure.
 const HOSTS_MAX: usize = 50_000;
 
+/// Beyond that limit, a caller can still have so many hosts. All these reserves together at most double the memory.
+const HOSTS_RESERVE: usize = 5_000;
+
 /// How a delta repairs a wrong cache.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Repair {
@@ -60,6 +63,7 @@ pub(crate) struct Host {
 #[derive(Debug, Default)]
 pub(crate) struct Repairs {
     hosts: HashMap<Host, Record>,
+    counts: HashMap<CallerKey, usize>,
     swept_at: Duration,
 }
 
@@ -134,10 +138,18 @@ impl Repairs {
         let Some(record) = self.get_or_insert(host, readable, Duration::ZERO) else {
             return random_repair(None);
         };
-        let fetched_at = Some(mem::replace(&mut record.fetched_at, now));
-        let has_missed_changes = fetched_at <= gaps.change;
-        let needs_refresh = mem::replace(&mut record.readable, readable) != readable
-            || (has_missed_changes && fetched_at <= gaps.removal.max(gaps.application));
+        let fetched_at = mem::replace(&mut record.fetched_at, now);
+        let [has_missed_changes, lacks_removal, lacks_application] =
+            [gaps.change, gaps.removal, gaps.application].map(|gap| Some(fetched_at) <= gap);
+        // A host that was present has missed a flood of changes. The true hash then reveals either fault, but the two
+        // faults can cancel out.
+        let is_incomplete = if now < fetched_at + RETENTION {
+            lacks_removal && lacks_application
+        } else {
+            lacks_removal || lacks_application
+        };
+        let needs_refresh =
+            mem::replace(&mut record.readable, readable) != readable || (has_missed_changes && is_incomplete);
         let follows_rejection = record.rejections > 0 && now < record.rejected_at + REJECTION_TIME;
         record.rejections = if follows_rejection { record.rejections - 1 } else { 0 };
         if (needs_refresh || has_missed_changes) && record.unrepaired_gaps < POSTPONING_GAPS_MAX {
@@ -175,9 +187,11 @@ impl Repairs {
     }
 
     fn get_or_insert(&mut self, host: Host, readable: u64, fetched_at: Duration) -> Option<&mut Record> {
-        if self.hosts.len() >= HOSTS_MAX {
+        let has_reserve = self.counts.get(&host.caller).is_none_or(|count| *count < HOSTS_RESERVE);
+        if self.hosts.contains_key(&host) || self.hosts.len() >= HOSTS_MAX * (1 + usize::from(has_reserve)) {
             return self.hosts.get_mut(&host);
         }
+        *self.counts.entry(host.caller).or_default() += 1;
         Some(self.hosts.entry(host).or_insert(Record {
             readable,
             fetched_at,
@@ -190,6 +204,10 @@ impl Repairs {
         if self.swept_at + RETENTION <= now {
             self.hosts
                 .retain(|_, record| now < record.fetched_at + REMOVAL_RETENTION);
+            self.counts.clear();
+            for host in self.hosts.keys() {
+                *self.counts.entry(host.caller).or_default() += 1;
+            }
             self.swept_at = now;
         }
     }
@@ -213,6 +231,7 @@ mod tests {
 
     const RESTART: Gaps = Gaps {
         change: Some(Duration::ZERO),
+        dropped: None,
         removal: Some(Duration::ZERO),
         application: Some(Duration::ZERO),
         replacement: Some(Duration::ZERO),
@@ -243,6 +262,26 @@ mod tests {
         (gaps.change, gaps.application) = (Some(INTERVAL * 100), Some(INTERVAL * 100));
         assert_eq!(repairs.select(HOST, ALL, gaps, INTERVAL * 110, Some(FullDelta)), None);
         assert_eq!(poll(&mut repairs, gaps, 111..200), [(131, Refresh)]);
+    }
+
+    #[test]
+    fn flood_causes_a_refresh_only_if_it_has_forgotten_removals_and_new_applications() {
+        let flood = Some(INTERVAL);
+        for (removal, application, expected) in [
+            (flood, None, (2, FullDelta)),
+            (None, flood, (2, FullDelta)),
+            (flood, flood, (23, Refresh)),
+        ] {
+            let mut repairs = Repairs::default();
+            repairs.record_full_fetch(HOST, ALL, INTERVAL);
+            let gaps = Gaps {
+                change: flood,
+                removal,
+                application,
+                ..Gaps::default()
+            };
+            assert_eq!(poll(&mut repairs, gaps, 2..100), [expected]);
+        }
     }
 
     #[test]
@@ -313,13 +352,16 @@ mod tests {
     }
 
     #[test]
-    fn hosts_are_limited() {
+    fn hosts_are_limited_and_another_caller_has_a_reserve() {
         let mut repairs = Repairs::default();
         for number in (0_u32..).take(HOSTS_MAX + 1) {
             let address = Some(number.to_be_bytes().into());
             repairs.record_full_fetch(Host { address, ..HOST }, ALL, INTERVAL);
         }
         assert_eq!(repairs.hosts.len(), HOSTS_MAX);
+        let caller = CallerKey::Administrator;
+        repairs.record_full_fetch(Host { caller, ..HOST }, ALL, INTERVAL);
+        assert_eq!(repairs.hosts.len(), HOSTS_MAX + 1);
         repairs.record_full_fetch(HOST, ALL, INTERVAL + REMOVAL_RETENTION);
         assert_eq!(repairs.hosts.len(), 1);
     }

@@ -94,12 +94,6 @@ pub enum NodeError {
         /// The cause.
         problem: String,
     },
-    /// The Consul API cannot follow the catalog.
-    #[error("listen_consul: {0}")]
-    Consul(String),
-    /// The same for the Eureka API.
-    #[error("listen_eureka: {0}")]
-    Eureka(String),
     /// Raft cannot start.
     #[error(transparent)]
     Raft(#[from] StartError),

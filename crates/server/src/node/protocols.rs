@@ -164,7 +164,6 @@ impl<'a> Protocols<'a> {
             random: StdRng::from_rng(random),
             stopping: self.tasks.clients.stopping(),
         });
-        let router = router.map_err(|error| NodeError::Consul(error.to_string()))?;
         self.ports.serve(listener, servers::always(router));
         tracing::info!(address = %settings.listen(), "serving the Consul API");
         Ok(())
@@ -184,7 +183,6 @@ impl<'a> Protocols<'a> {
             registry: self.registry.clone(),
             random: StdRng::from_rng(random),
         });
-        let router = router.map_err(|error| NodeError::Eureka(error.to_string()))?;
         self.ports.serve(listener, servers::always(router));
         tracing::info!(address = %settings.listen(), "serving the Eureka API");
         Ok(())

@@ -48,6 +48,12 @@ impl ServicePattern {
         }
     }
 
+    /// The name or the prefix of the services, and whether it is a prefix.
+    #[doc(hidden)]
+    pub fn service_name(&self) -> (&str, bool) {
+        self.service.part()
+    }
+
     /// Whether the pattern includes a service.
     pub fn matches(&self, key: &ServiceKey) -> bool {
         self.namespace.matches(key.namespace.as_str()) && self.service.matches(key.service.as_str())

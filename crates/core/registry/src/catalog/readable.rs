@@ -33,7 +33,7 @@ pub struct ReadableCatalog {
 
 impl Registry {
     /// Follows the changes of some namespaces.
-    pub fn follow(&self, namespaces: impl IntoIterator<Item = NamespaceName>) -> Result<CatalogFollower, Error> {
+    pub fn follow(&self, namespaces: impl IntoIterator<Item = NamespaceName>) -> CatalogFollower {
         CatalogFollower::new(self.shared.consensus.clone(), namespaces)
     }
 }

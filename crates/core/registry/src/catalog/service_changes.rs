@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_model::{InstanceChange, ResolvedInstance, ServiceKey};
-use quorate_watch::{Batch, Item};
+use quorate_watch::{ChangeBatch, Item};
 
 /// With more changes of effective states, a service changes as a whole. An index needs 1.5 ms for so many single changes.
 const SINGLE_CHANGES_MAX: usize = 256;
@@ -22,7 +22,7 @@ pub struct ServiceChanges<'a> {
 
 impl<'a> ServiceChanges<'a> {
     /// Groups the changes of a batch.
-    pub fn of(batch: &'a Batch) -> impl Iterator<Item = Self> {
+    pub fn of(batch: &'a ChangeBatch) -> impl Iterator<Item = Self> {
         let groups = batch.items.chunk_by(|one, next| {
             let keys = (one.instance().map(InstanceChange::key)).zip(next.instance().map(InstanceChange::key));
             keys.is_some_and(|(one, next)| (&one.service, &one.namespace) == (&next.service, &next.namespace))

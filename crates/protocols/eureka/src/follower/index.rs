@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_model::{Clock, InstanceChange, NamespaceName, ReadableServices, Revision, ServiceKey};
+use quorate_model::{Clock, InstanceChange, NamespaceName, ReadableServices, Resync, Revision, ServiceKey, WatchScope};
 use quorate_registry::{
     CatalogChange, ChangeBatch, IndexedServices, ReadableCatalog, ServiceChanges, ServiceDifferences,
 };
@@ -56,16 +56,18 @@ impl Index {
         &self.outdated
     }
 
-    /// `pulled` has to contain all changes up to the last compared state.
-    pub(super) async fn apply_pulled(&mut self, pulled: Vec<CatalogChange>) {
-        for change in pulled {
-            match change {
-                CatalogChange::Replaced(state) => self.replace(&state),
-                CatalogChange::Batches(batches) => {
-                    let applied = self.catalog.revision;
-                    for batch in batches.iter().filter(|batch| batch.revision > applied) {
-                        self.apply_batch(batch).await;
-                    }
+    /// `pulled` has to contain all changes up to the last compared state, and `state` all of `pulled`.
+    pub(super) async fn apply_pulled(&mut self, pulled: CatalogChange, state: &ReadableCatalog) {
+        match pulled {
+            CatalogChange::Replaced => self.replace(state),
+            CatalogChange::Batches(batches) => {
+                let (applied, mut has_wide_change) = (self.catalog.revision, false);
+                for batch in batches.iter().filter(|batch| batch.revision > applied) {
+                    has_wide_change |= self.add_unlisted(batch).await;
+                    self.apply_batch(batch).await;
+                }
+                if has_wide_change {
+                    self.add_differences(state, false);
                 }
             }
         }
@@ -74,10 +76,42 @@ impl Index {
         self.catalog.is_partial = !self.outdated.is_empty();
     }
 
+    /// Marks the services with unlisted changes as outdated. Returns whether there are wider scopes with such changes.
+    async fn add_unlisted(&mut self, batch: &ChangeBatch) -> bool {
+        let (mut services, mut has_wide_change) = (BTreeMap::new(), false);
+        for scope in &batch.unlisted {
+            let Resync::Scope(WatchScope::Service(key)) = scope else {
+                has_wide_change = true;
+                continue;
+            };
+            // One comparison covers several entries, between which an instance may have come and gone.
+            if self.is_compared(key, batch.revision) || self.outdated.contains(key) {
+                self.record_loss(key);
+            } else {
+                services.insert(key.clone(), self.catalog.services.get(key).copied().unwrap_or(0));
+            }
+            consume_budget().await;
+        }
+        if !services.is_empty() {
+            self.outdated.add(services, false);
+        }
+        has_wide_change
+    }
+
+    fn is_compared(&self, key: &ServiceKey, revision: Revision) -> bool {
+        self.compared_at.get(key).is_some_and(|at| revision <= *at)
+    }
+
+    /// Records that the history may lack a removal of a service.
+    fn record_loss(&mut self, key: &ServiceKey) {
+        let (now, gaps) = (Some(self.clock.now()), &mut self.catalog.history.gaps);
+        gaps.record(&key.service, |gaps| (gaps.change, gaps.removal) = (now, now));
+    }
+
     /// Registrations and removals are applied in their order, so that deltas contain all of them.
     async fn apply_batch(&mut self, batch: &ChangeBatch) {
         for changes in ServiceChanges::of(batch) {
-            if (self.compared_at.get(changes.service())).is_some_and(|at| batch.revision <= *at) {
+            if self.is_compared(changes.service(), batch.revision) {
                 self.record_removals(&changes).await;
                 continue;
             }
@@ -88,12 +122,10 @@ impl Index {
             }
             let is_outdated = self.outdated.contains(changes.service());
             for change in changes.single() {
-                let now = self.clock.now();
                 if !is_outdated {
-                    apply(&mut self.catalog, change, now);
+                    apply(&mut self.catalog, change, self.clock.now());
                 } else if !self.outdated.defer(changes.service(), change) {
-                    let gaps = &mut self.catalog.history.gaps;
-                    (gaps.change, gaps.removal) = (Some(now), Some(now));
+                    self.record_loss(changes.service());
                 }
                 consume_budget().await;
             }
@@ -121,23 +153,28 @@ impl Index {
 
     /// Continues with a state whose individual changes are not available, such as a snapshot.
     fn replace(&mut self, state: &ReadableCatalog) {
-        let (catalog, now) = (&mut self.catalog, self.clock.now());
+        self.add_differences(state, self.catalog.services.is_empty());
+        if self.catalog.revision != state.revision() && state.revision().get() > FORMATION_REVISION_MAX {
+            let now = Some(self.clock.now());
+            self.catalog.history.gaps.record_everywhere(Gaps {
+                change: now,
+                dropped: None,
+                removal: now,
+                application: now,
+                replacement: now,
+            });
+        }
+        self.catalog.revision = state.revision();
+    }
+
+    /// Marks the services that may differ from a state as outdated.
+    fn add_differences(&mut self, state: &ReadableCatalog, is_first_state: bool) {
         let ServiceDifferences { changed, removed } = self.indexed.advance(state, &NamespaceName::default());
         let changed = changed.iter().map(|it| (it.key().clone(), it.instances().len()));
         let removed = removed
             .iter()
-            .map(|key| (key.clone(), catalog.services.get(key).copied().unwrap_or(0)));
-        let services: BTreeMap<_, _> = changed.chain(removed).collect();
-        self.outdated.add(services, catalog.services.is_empty());
-        if catalog.revision != state.revision() && state.revision().get() > FORMATION_REVISION_MAX {
-            catalog.history.gaps = Gaps {
-                change: Some(now),
-                removal: Some(now),
-                application: Some(now),
-                replacement: Some(now),
-            };
-        }
-        catalog.revision = state.revision();
+            .map(|key| (key.clone(), self.catalog.services.get(key).copied().unwrap_or(0)));
+        self.outdated.add(changed.chain(removed).collect(), is_first_state);
     }
 
     /// Compares the next outdated services. The state may contain changes that have not been pulled yet.

@@ -26,10 +26,10 @@ impl Clock for StoppedClock {
     }
 }
 
-fn apply_to(state: &mut State, command: &Command) -> Arc<ChangeBatch> {
+fn apply_to(state: &mut State, command: &Command) -> ChangeBatch {
     let at = position(state.applied().get() + 1);
     let (_, changes, _) = state.apply_with_changes(at, &command.encode().unwrap()).unwrap();
-    Arc::new(ChangeBatch::of_changes(state.revision(), changes.instances))
+    ChangeBatch::of_changes(state.revision(), changes)
 }
 
 fn standby_copies(numbers: std::ops::Range<usize>) -> Command {
@@ -41,6 +41,12 @@ fn standby_copies(numbers: std::ops::Range<usize>) -> Command {
         changes: numbers.map(copy).collect(),
         written_at_ms: 1_000,
     }))
+}
+
+async fn pull(index: &mut Index, state: &State, pulled: CatalogChange) {
+    index
+        .apply_pulled(pulled, &ReadableCatalog::of_state(state.clone()))
+        .await;
 }
 
 /// The ids of the instances that get traffic.
@@ -63,21 +69,48 @@ async fn change_before_a_compared_failover_is_not_replayed() {
         apply_to(&mut state, &command);
     }
     let mut index = Index::new(Arc::new(StoppedClock));
-    let first = CatalogChange::Replaced(ReadableCatalog::of_state(state.clone()));
-    index.apply_pulled(vec![first]).await;
+    pull(&mut index, &state, CatalogChange::Replaced).await;
 
     // Only the second and the third entry change the whole service.
     let ahead = [deregister("a", None), deregister("b", None), local("a")].map(|it| apply_to(&mut state, &it));
     index.compare_outdated(&ReadableCatalog::of_state(state.clone())).await;
     assert_eq!(serving(&index), ["a"]);
-    index.apply_pulled(vec![CatalogChange::Batches(ahead.into())]).await;
+    pull(&mut index, &state, CatalogChange::Batches(ahead.into())).await;
     assert_eq!(serving(&index), ["a"]);
     assert!(index.outdated().is_empty());
 
     // A later failover shows only as a whole.
     let later = apply_to(&mut state, &deregister("a", None));
-    index.apply_pulled(vec![CatalogChange::Batches(vec![later])]).await;
+    pull(&mut index, &state, CatalogChange::Batches(vec![later])).await;
     assert_eq!(serving(&index), ["a"]);
     index.compare_outdated(&ReadableCatalog::of_state(state)).await;
     assert_eq!(serving(&index).len(), COPIES);
+}
+
+#[tokio::test]
+async fn unlisted_changes_are_found_and_leave_a_gap_only_in_their_service_if_they_follow_each_other() {
+    let of_web = Resync::Scope(WatchScope::Service(web()));
+    for (scope, ids, has_gap) in [
+        (&of_web, &["a"][..], false),
+        (&of_web, &["a", "b"], true),
+        (&Resync::All, &["a", "b"], false),
+    ] {
+        let (mut state, mut index) = (Node::bootstrapped().state, Index::new(Arc::new(StoppedClock)));
+        pull(&mut index, &state, CatalogChange::Replaced).await;
+        let unlisted = ids.iter().map(|id| ChangeBatch {
+            items: Vec::new(),
+            unlisted: vec![scope.clone()],
+            ..apply_to(&mut state, &register(id, spec(parts(80))))
+        });
+        let pulled = CatalogChange::Batches(unlisted.collect());
+        pull(&mut index, &state, pulled).await;
+        index.compare_outdated(&ReadableCatalog::of_state(state)).await;
+        assert_eq!(serving(&index), ids);
+        let gaps = |pattern: &str| {
+            let readable = ReadableServices::matching([pattern.parse().unwrap()]);
+            index.catalog().history.gaps.of(&readable)
+        };
+        assert_eq!(gaps("default/web").removal.is_some(), has_gap);
+        assert_eq!(gaps("default/other"), Gaps::default());
+    }
 }

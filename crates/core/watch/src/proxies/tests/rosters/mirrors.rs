@@ -3,9 +3,18 @@
 use quorate_model::TokenId;
 
 use super::*;
-use crate::WrittenScope;
+use crate::{WatchSession, WrittenScope};
 
 impl TestHub {
+    fn mirror_session(&self) -> WatchSession {
+        let watcher = Watcher {
+            client: None,
+            session: None,
+            address: String::new(),
+        };
+        self.hub.open_session(watcher).unwrap()
+    }
+
     fn mirror(&self, (id, former): (u64, u64), token: u64, readable: &str) -> Result<MirrorSubscription, usize> {
         let mirror = Mirror {
             id: id.try_into().unwrap(),
@@ -14,12 +23,7 @@ impl TestHub {
             is_export: false,
             token: Some(TokenId::from_random(token)),
         };
-        MirrorSubscription::open(
-            &self.hub,
-            &self.hub.open_internal_session(),
-            mirror,
-            former.try_into().ok(),
-        )
+        MirrorSubscription::open(&self.hub, &self.mirror_session(), mirror, former.try_into().ok())
     }
 
     fn awaits(&self, name: &str) -> bool {
@@ -100,7 +104,7 @@ async fn restored_cluster_names_an_export_for_exactly_its_services_and_their_cop
         is_export: true,
         token: Some(TokenId::from_random(1)),
     };
-    drop(MirrorSubscription::open(&former.hub, &former.hub.open_internal_session(), export, None).unwrap());
+    drop(MirrorSubscription::open(&former.hub, &former.mirror_session(), export, None).unwrap());
     let (recorded, _) = former.rosters().mirrors(&[]);
     let records: Vec<_> = recorded.iter().cloned().collect();
     assert_eq!(records.len(), 2);
@@ -157,7 +161,7 @@ async fn export_is_named_for_its_readable_services_and_their_copies_until_it_is_
         is_export: true,
         token: Some(TokenId::from_random(1)),
     };
-    drop(MirrorSubscription::open(&hub.hub, &hub.hub.open_internal_session(), export, None).unwrap());
+    drop(MirrorSubscription::open(&hub.hub, &hub.mirror_session(), export, None).unwrap());
     assert_eq!(
         ["web", "web2", "db", "api"].map(|name| hub.awaits(name)),
         [true, false, false, false]
@@ -195,7 +199,7 @@ async fn patterns_of_exports_count_towards_the_limit_of_their_token() {
             is_export: true,
             token: Some(TokenId::from_random(1)),
         };
-        MirrorSubscription::open(&hub.hub, &hub.hub.open_internal_session(), export, None).is_err()
+        MirrorSubscription::open(&hub.hub, &hub.mirror_session(), export, None).is_err()
     });
     assert_eq!(refused, Some(65));
 }
