@@ -19,8 +19,8 @@ use std::{
 
 use quorate_consensus::Consensus;
 use quorate_model::{
-    Clock, ClusterAction, Epoch, Permission, ResetReason, ResumePoint, Revision, ServicePattern, SessionId,
-    SubscriptionId, VisibleTarget, WatchScope, WatchTarget,
+    Clock, ClusterAction, Epoch, Permission, ReadableServices, ResetReason, ResumePoint, Revision, ServicePattern,
+    SessionId, SubscriptionId, VisibleTarget, WatchScope, WatchTarget,
 };
 use quorate_watch::{
     AckBeyondSent, Batch, Delivery, Hub, Mirror, MirrorSubscription, SessionUpdate, SnapshotRequest, StateSnapshot,
@@ -266,7 +266,8 @@ impl WatchStream {
         }
         let can_start = from.is_some() || self.catch_up.is_current();
         let result = if can_start {
-            self.session.subscribe(id, &watched, from.ok_or(ResetReason::New))
+            let start = self.check_resume(&watched, from.ok_or(ResetReason::New));
+            self.session.subscribe(id, &watched, start)
         } else {
             Err(SubscribeError::Ahead)
         };
@@ -277,6 +278,24 @@ impl WatchStream {
                 Ok(())
             }
             result => result.map_err(|error| subscribe_error(error, id)),
+        }
+    }
+
+    /// A client whose rules may have been narrowed since its state needs the whole state. It would otherwise keep the
+    /// instances of services whose changes it no longer receives.
+    fn check_resume(
+        &self,
+        watched: &VisibleTarget,
+        start: Result<ResumePoint, ResetReason>,
+    ) -> Result<ResumePoint, ResetReason> {
+        let (from, (epoch, _)) = (start?, self.hub.position());
+        let may_have_more = self.access.caller().access_rules().is_some_and(|at| from.revision < at)
+            && from.epoch.is_none_or(|own| own == epoch)
+            && watched.readable.within(&watched.scope) != ReadableServices::All;
+        if may_have_more {
+            Err(ResetReason::Compacted)
+        } else {
+            Ok(from)
         }
     }
 
@@ -397,7 +416,7 @@ impl WatchStream {
             }
             CompletedOperation::Subscription { id, watched, start } => {
                 let result = self.access.check(&watched).and(start).and_then(|start| {
-                    let result = self.session.subscribe(id, &watched, start);
+                    let result = self.session.subscribe(id, &watched, self.check_resume(&watched, start));
                     result.map_err(|error| subscribe_error(error, id))
                 });
                 if let Err(error) = result {

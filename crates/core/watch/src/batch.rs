@@ -69,6 +69,17 @@ pub struct SharedGuardChange {
 #[derive(Debug, Default)]
 struct EncodingCache([OnceLock<Box<Bytes>>; Format::COUNT]);
 
+/// The approximate size of a change in bytes.
+pub(crate) fn change_len(change: &InstanceChange) -> usize {
+    let len = |instance: &ResolvedInstance| instance.spec().encoded_len() + INSTANCE_OVERHEAD_LEN;
+    match (&change.before, &change.after) {
+        // Only the effective state has changed, because of an override or a guard.
+        (Some(before), Some(after)) if Arc::ptr_eq(&before.instance, &after.instance) => len(after),
+        // This change may hold the last reference to either instance.
+        (before, after) => before.iter().chain(after).map(len).sum(),
+    }
+}
+
 // === impl Format ===
 
 impl Format {
@@ -122,15 +133,8 @@ impl EncodingCache {
 
 impl SharedChange {
     pub(crate) fn new(change: InstanceChange) -> Self {
-        let len = |instance: &ResolvedInstance| instance.spec().encoded_len() + INSTANCE_OVERHEAD_LEN;
-        let len = match (&change.before, &change.after) {
-            // Only the effective state has changed, because of an override or a guard.
-            (Some(before), Some(after)) if Arc::ptr_eq(&before.instance, &after.instance) => len(after),
-            // This change may hold the last reference to either instance.
-            (before, after) => before.iter().chain(after).map(len).sum(),
-        };
         Self {
-            len,
+            len: change_len(&change),
             change,
             put: EncodingCache::default(),
             deleted: EncodingCache::default(),

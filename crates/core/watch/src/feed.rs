@@ -9,7 +9,7 @@ use std::{
 use quorate_model::{Changes, Epoch, Revision, keys::KeyVersion};
 use tokio::sync::Notify;
 
-use crate::{Limits, batch::INSTANCE_OVERHEAD_LEN, keys};
+use crate::{Limits, backlog::Backlog, batch::change_len, keys, resets};
 
 /// How much larger than the history the queue may be, in bytes. The hub drops queued changes as soon as it has sorted
 /// them, and changes of new instances take more memory than those in the history.
@@ -35,7 +35,7 @@ pub enum AppliedChange {
 pub(crate) struct Feed {
     queue: Mutex<QueuedChanges>,
     not_empty: Notify,
-    changes_max: usize,
+    /// The limit for each size of the backlog.
     len_max: usize,
     keys_len_max: usize,
 }
@@ -52,38 +52,33 @@ pub(crate) struct QueuedChanges {
     /// The same for keys and their watchers alone.
     pub(crate) has_key_gap: bool,
     keys_len: usize,
-    changes: usize,
-    /// The approximate size of the changes in bytes.
-    len: usize,
+    backlog: Backlog,
 }
 
 // === impl Feed ===
 
 impl Feed {
-    /// Creates a queue for as many changes as the history holds.
     pub(crate) fn new(limits: Limits) -> Self {
         Self {
             queue: Mutex::default(),
             not_empty: Notify::new(),
-            changes_max: limits.ring_changes_max,
-            len_max: limits.ring_bytes_max.saturating_mul(QUEUED_LEN_FACTOR),
+            len_max: limits.ring_bytes_max.saturating_mul(QUEUED_LEN_FACTOR / 2),
             keys_len_max: limits.key_bytes_max.saturating_mul(QUEUED_LEN_FACTOR),
         }
     }
 
-    /// Adds the changes up to the revision `reached`. If the hub cannot keep up, further changes are dropped, and every
-    /// watcher receives the whole state. The hub then frees the queued changes, because that would delay the sender.
+    /// Adds the changes up to the revision `reached`. If the hub cannot keep up, further changes are dropped, and their
+    /// watchers receive the whole state. If even their names overflow, all watchers do. The hub then frees the queued
+    /// changes, because that would delay the sender.
     pub(crate) fn push(&self, epoch: Epoch, mut applied: Vec<AppliedChange>, reached: Revision) {
-        let (changes, len) = applied
-            .iter()
-            .map(AppliedChange::size)
-            .fold((0, 0), |all, one| (all.0 + one.0, all.1 + one.1));
         let keys_len: usize = applied.iter().map(AppliedChange::keys_len).sum();
         let mut queue = self.queue();
         queue.reached = Some((epoch, reached));
-        queue.changes += changes;
-        queue.len += len;
-        queue.has_gap |= queue.changes > self.changes_max || queue.len > self.len_max;
+        for change in &mut applied {
+            if let AppliedChange::Changed(_, changes) = change {
+                queue.count(changes, self.len_max);
+            }
+        }
         queue.keys_len += keys_len;
         queue.has_key_gap |= queue.keys_len > self.keys_len_max;
         if queue.has_key_gap {
@@ -119,20 +114,20 @@ impl AppliedChange {
         let Self::Keys(_, changes) = self else { return 0 };
         keys::len_of(changes)
     }
+}
 
-    /// Returns the number of changes and their approximate size in bytes.
-    fn size(&self) -> (usize, usize) {
-        let Self::Changed(_, changes) = self else {
-            return (0, 0);
-        };
-        let instances = changes.instances.iter();
-        let instances = instances.flat_map(|change| change.before.iter().chain(&change.after));
-        let len: usize = instances
-            .map(|instance| instance.spec().encoded_len() + INSTANCE_OVERHEAD_LEN)
-            .sum();
-        (
-            changes.instances.len() + changes.guards.len(),
-            len + size_of_val(changes.anew.as_slice()),
-        )
+// === impl QueuedChanges ===
+
+impl QueuedChanges {
+    fn count(&mut self, changes: &mut Changes, limit: usize) {
+        if !self
+            .backlog
+            .admits_changes(changes.instances.iter().map(change_len).sum(), limit)
+        {
+            let unlisted = mem::take(&mut changes.instances);
+            changes.anew.extend(resets::scopes_of(unlisted.iter()));
+        }
+        let names_len = size_of_val(changes.anew.as_slice()) + size_of_val(changes.guards.as_slice());
+        self.has_gap |= !self.backlog.admits_names(names_len, limit);
     }
 }

@@ -8,19 +8,16 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use quorate_model::{Changes, Epoch, NamespaceName, Resync, Revision, WatchScope};
+use quorate_model::{Changes, Epoch, NamespaceName, Resync, Revision};
 use tokio::sync::Notify;
 
-use crate::{Item, Limits, ring::EntryChanges};
-
-/// Entries whose changes take at most so many bytes have a limit of their own, which large entries cannot use up.
-const SMALL_ENTRY_LEN_MAX: usize = 64 << 10;
+use crate::{Item, Limits, backlog::Backlog, resets, ring::EntryChanges};
 
 /// The changes of some namespaces, for one index. Limits, the status and the propagation barrier do not count it.
 #[derive(Debug)]
 pub struct Follower {
     namespaces: Vec<NamespaceName>,
-    /// The limit for each of the three sizes of the queue.
+    /// The limit for each size of the backlog.
     len_max: usize,
     /// Locked briefly, never across an await.
     queue: Mutex<Queue>,
@@ -31,9 +28,7 @@ pub struct Follower {
 struct Queue {
     is_replaced: bool,
     batches: Vec<ChangeBatch>,
-    small_entries_len: usize,
-    large_entries_len: usize,
-    unlisted_len: usize,
+    backlog: Backlog,
 }
 
 /// Everything that has happened since the last pull.
@@ -77,16 +72,6 @@ impl ChangeBatch {
             unlisted: unlisted.collect(),
         }
     }
-
-    /// Replaces the changes by the names of their services.
-    fn unlist(&mut self) {
-        let items = mem::take(&mut self.items);
-        let mut services: Vec<_> = (items.iter().filter_map(Item::instance))
-            .map(|change| Resync::Scope(WatchScope::Service(change.key().service_key())))
-            .collect();
-        services.dedup();
-        self.unlisted.extend_from_slice(&services);
-    }
 }
 
 // === impl Follower ===
@@ -124,20 +109,16 @@ impl Follower {
         if queue.is_replaced || (batch.items.is_empty() && batch.unlisted.is_empty()) {
             return;
         }
-        let listed_len = match entry.len() {
-            ..=SMALL_ENTRY_LEN_MAX => &mut queue.small_entries_len,
-            _ => &mut queue.large_entries_len,
-        };
-        if *listed_len < self.len_max {
-            *listed_len += entry.len();
-        } else {
-            batch.unlist();
+        if !queue.backlog.admits_changes(entry.len(), self.len_max) {
+            let items = mem::take(&mut batch.items);
+            batch
+                .unlisted
+                .extend(resets::scopes_of(items.iter().filter_map(Item::instance)));
         }
-        if !batch.unlisted.is_empty() {
-            queue.unlisted_len += size_of_val(&batch) + size_of_val(batch.unlisted.as_slice());
-        }
+        let is_full = !queue
+            .backlog
+            .admits_names(size_of_val(batch.unlisted.as_slice()), self.len_max);
         queue.batches.push(batch);
-        let is_full = queue.unlisted_len > self.len_max;
         drop(queue);
         if is_full {
             self.replace();

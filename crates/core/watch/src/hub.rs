@@ -489,6 +489,12 @@ impl Core {
     /// Truncates the history and the topics to their limits.
     fn enforce_limits(&mut self) {
         while self.ring.is_over_limit() || self.topics_len() > self.topics_len_max {
+            if let Some((large, unlisted)) = self.ring.unlist_large() {
+                let topics = self.topics.covering(large.services.iter().map(|(service, _)| service));
+                let affected = topics.iter().filter(|topic| unlisted.resets.affect(&topic.watched));
+                affected.for_each(|topic| topic.trim(large.revision));
+                continue;
+            }
             let Some(oldest) = self.ring.pop_oldest() else {
                 break;
             };
@@ -524,15 +530,7 @@ impl Core {
                 GuardScope::Namespace(_) | GuardScope::Cluster => return self.topics.all().cloned().collect(),
             }
         }
-        let mut topics: Vec<Arc<Topic>> = services
-            .iter()
-            .flat_map(|service| self.topics.covering(service))
-            .collect();
-        if services.len() > 1 {
-            topics.sort_by_key(|topic| topic.number);
-            topics.dedup_by_key(|topic| topic.number);
-        }
-        topics
+        self.topics.covering(services)
     }
 
     /// Returns the topic of a new subscription and its start position.
@@ -628,7 +626,7 @@ impl Core {
     /// Returns the subscriptions in `scope` that a write concerns, grouped by topic.
     fn subscribers(&self, scope: &WatchScope, written: &WrittenScope) -> Vec<Arc<Subscribers>> {
         let topics = if let WatchScope::Service(service) = scope {
-            self.topics.covering(service)
+            self.topics.covering([service])
         } else {
             let topics = self.topics.all().filter(|topic| topic.watched.scope.overlaps(scope));
             topics.cloned().collect()

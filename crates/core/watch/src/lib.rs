@@ -16,6 +16,7 @@
 //! - A change is encoded at most once in each format, and evaluated at most once by each distinct filter.
 //! - Nothing waits for a watcher.
 
+mod backlog;
 mod batch;
 mod counters;
 mod delivery;
@@ -28,6 +29,7 @@ mod limits;
 mod proxies;
 mod resets;
 mod ring;
+mod selection;
 mod session;
 mod state_snapshot;
 mod subscription;

@@ -1,6 +1,8 @@
 //! The scopes in which an entry has changed more than it lists. One node can have any number of services.
 
-use quorate_model::{ReadableServices, Resync, ServiceKey, VisibleTarget, WatchScope};
+use quorate_model::{InstanceChange, Resync, ServiceKey, VisibleTarget, WatchScope};
+
+use crate::selection;
 
 /// The services that are marked for proxies one by one. With more services, each proxy compares all its services.
 pub(crate) const COMPARED_MAX: usize = 1_024;
@@ -46,33 +48,23 @@ impl Resets {
 
     /// Whether a watcher needs the whole state.
     pub(crate) fn affect(&self, watched: &VisibleTarget) -> bool {
-        if self.is_empty() {
-            return false;
-        }
-        let (namespace, first) = match &watched.scope {
-            WatchScope::Service(key) => (&key.namespace, key.service.as_str()),
-            WatchScope::Prefix(namespace, prefix) => (namespace, prefix.as_str()),
-            WatchScope::Namespace(namespace) => (namespace, ""),
-        };
-        // The watched services of one pattern are consecutive, so only the first candidate counts.
-        let is_affected_from = |first: &str| {
-            let is_before = |key: &ServiceKey| (&key.namespace, key.service.as_str()) < (namespace, first);
-            let candidate = self.services.get(self.services.partition_point(is_before));
-            candidate.is_some_and(|key| watched.covers(key))
-        };
         self.wider.iter().any(|it| it.touches(&watched.scope))
-            || match &watched.readable {
-                ReadableServices::All => is_affected_from(first),
-                ReadableServices::Matching(patterns) => {
-                    (patterns.iter()).any(|pattern| is_affected_from(first.max(pattern.service_name().0)))
-                }
-            }
+            || (!self.services.is_empty() && !selection::ranges(watched, &self.services, |key| key).is_empty())
     }
+}
+
+/// The scopes that stand in for sorted changes.
+pub(crate) fn scopes_of<'a>(changes: impl Iterator<Item = &'a InstanceChange>) -> Vec<Resync> {
+    let mut keys: Vec<_> = changes.map(InstanceChange::key).collect();
+    keys.dedup_by(|next, key| (&next.service, &next.namespace) == (&key.service, &key.namespace));
+    keys.iter()
+        .map(|key| Resync::Scope(WatchScope::Service(key.service_key())))
+        .collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use quorate_model::Filter;
+    use quorate_model::{Filter, ReadableServices};
 
     use super::*;
 

@@ -2,14 +2,16 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
+    mem,
     ops::Bound,
     sync::Arc,
 };
 
-use quorate_model::{Changes, Epoch, Revision, ServiceKey, VisibleTarget, WatchScope};
+use quorate_model::{Changes, Epoch, Resync, Revision, ServiceKey, VisibleTarget, WatchScope};
 
 use crate::{
     Limits,
+    backlog::{ENTRY_OVERHEAD_LEN, SMALL_ENTRY_LEN_MAX},
     batch::{SharedChange, SharedGuardChange},
     resets::{self, Resets},
 };
@@ -17,6 +19,9 @@ use crate::{
 /// The most changes that are scanned for a watcher that resumes. Scanning delays new changes, and sending the whole
 /// state costs no more.
 const SCANNED_CHANGES_MAX: usize = 16_384;
+
+/// Large entries cannot displace small entries from this fraction of the history.
+const SMALL_ENTRIES_DIVISOR: usize = 4;
 
 /// The changes of one log entry.
 #[derive(Debug)]
@@ -43,6 +48,9 @@ pub(crate) struct Ring {
     by_service: BTreeMap<ServiceKey, VecDeque<Revision>>,
     /// The revisions with changes that are not bound to a single service: guards and resets.
     cross_service: VecDeque<Revision>,
+    /// The revisions of the large entries, and their size.
+    large: VecDeque<Revision>,
+    large_len: usize,
     changes: usize,
     len: usize,
 }
@@ -91,6 +99,26 @@ impl EntryChanges {
         self.len
     }
 
+    fn is_large(&self) -> bool {
+        self.len - self.resets.len() > SMALL_ENTRY_LEN_MAX
+    }
+
+    /// The same with the names of the services in place of their changes.
+    fn unlisted(&self) -> Self {
+        let services = self.services.iter().map(|(key, _)| WatchScope::Service(key.clone()));
+        let scopes: Vec<_> = services.map(Resync::Scope).chain(self.resets.scopes()).collect();
+        let changes = self.guards.len() + scopes.len().min(resets::COMPARED_MAX);
+        let resets = Resets::new(scopes);
+        Self {
+            services: Vec::new(),
+            guards: self.guards.clone(),
+            len: ENTRY_OVERHEAD_LEN + resets.len(),
+            resets,
+            changes,
+            ..*self
+        }
+    }
+
     /// Returns whether there are changes other than those of instances.
     fn is_cross_service(&self) -> bool {
         !self.resets.is_empty() || !self.guards.is_empty()
@@ -108,6 +136,8 @@ impl Ring {
             entries: VecDeque::new(),
             by_service: BTreeMap::new(),
             cross_service: VecDeque::new(),
+            large: VecDeque::new(),
+            large_len: 0,
             changes: 0,
             len: 0,
         }
@@ -135,6 +165,10 @@ impl Ring {
         if entry.is_cross_service() {
             self.cross_service.push_back(entry.revision);
         }
+        if entry.is_large() {
+            self.large.push_back(entry.revision);
+            self.large_len += entry.len;
+        }
         self.changes += entry.changes;
         self.len += entry.len;
         self.entries.push_back(entry);
@@ -143,6 +177,28 @@ impl Ring {
     /// Returns whether the history exceeds its limits.
     pub(crate) fn is_over_limit(&self) -> bool {
         self.changes > self.changes_max || self.len > self.len_max
+    }
+
+    /// Drops the changes of the oldest large entry, unless the small entries have to give way. Returns the entry as it
+    /// was, and as it is now. Watchers of other services can still read and resume across it.
+    pub(crate) fn unlist_large(&mut self) -> Option<(Arc<EntryChanges>, Arc<EntryChanges>)> {
+        let reserve = self.len_max / SMALL_ENTRIES_DIVISOR;
+        if self.len - self.large_len > reserve && self.large_len <= self.len_max - reserve {
+            return None;
+        }
+        let revision = self.large.pop_front()?;
+        let index = self.entries.partition_point(|entry| entry.revision < revision);
+        let entry = self.entries.get_mut(index)?;
+        let unlisted = Arc::new(entry.unlisted());
+        let large = mem::replace(entry, Arc::clone(&unlisted));
+        self.unindex_services(&large);
+        if let Err(index) = self.cross_service.binary_search(&revision) {
+            self.cross_service.insert(index, revision);
+        }
+        self.large_len -= large.len;
+        self.changes = self.changes - large.changes + unlisted.changes;
+        self.len = self.len - large.len + unlisted.len;
+        Some((large, unlisted))
     }
 
     /// Removes and returns the oldest entry.
@@ -158,7 +214,8 @@ impl Ring {
         self.entries.clear();
         self.by_service.clear();
         self.cross_service.clear();
-        (self.changes, self.len) = (0, 0);
+        self.large.clear();
+        (self.changes, self.len, self.large_len) = (0, 0, 0);
     }
 
     /// Returns the entries after `from`, up to `to`, that may have changed something for a watcher. `None` if the history
@@ -197,7 +254,9 @@ impl Ring {
             .iter()
             .filter_map(|revision| self.entry_at(*revision))
             .collect();
-        let changes: usize = entries.iter().map(|entry| entry.changes).sum();
+        let listed = entries.iter().flat_map(|entry| &entry.services);
+        let guards = entries.iter().map(|entry| entry.guards.len());
+        let changes: usize = listed.map(|(_, changes)| changes.len()).chain(guards).sum();
         let is_complete = changes <= SCANNED_CHANGES_MAX && !entries.iter().any(|entry| entry.resets.affect(watched));
         is_complete.then_some(entries)
     }
@@ -214,17 +273,25 @@ impl Ring {
         self.floor = entry.revision;
         self.changes -= entry.changes;
         self.len -= entry.len;
+        self.unindex_services(entry);
+        if entry.is_cross_service() {
+            self.cross_service.pop_front();
+        }
+        if entry.is_large() {
+            self.large.pop_front();
+            self.large_len -= entry.len;
+        }
+    }
+
+    fn unindex_services(&mut self, entry: &EntryChanges) {
         for (service, _) in &entry.services {
             let Some(revisions) = self.by_service.get_mut(service) else {
                 continue;
             };
-            revisions.pop_front();
+            revisions.remove(revisions.partition_point(|revision| *revision < entry.revision));
             if revisions.is_empty() {
                 self.by_service.remove(service);
             }
-        }
-        if entry.is_cross_service() {
-            self.cross_service.pop_front();
         }
     }
 }

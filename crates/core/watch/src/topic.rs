@@ -14,6 +14,7 @@ use crate::{
     batch::{Batch, Item, SharedChange},
     counters::Counters,
     ring::EntryChanges,
+    selection,
     state_snapshot::StateSnapshot,
     subscription::Subscription,
 };
@@ -71,17 +72,25 @@ impl Topic {
     /// Returns the changes of an entry that match the topic, if there are any.
     pub(crate) fn select(&self, entry: &EntryChanges) -> Option<Arc<Batch>> {
         let mut items = Vec::new();
-        for (_, changes) in entry
-            .services
-            .iter()
-            .filter(|(service, _)| self.watched.covers(service))
-        {
+        let mut select = |changes: &[Arc<SharedChange>]| {
             self.counters.evaluations.add(changes.len());
             items.extend(
                 changes
                     .iter()
                     .filter_map(|change| filtered_item(&self.watched.filter, change)),
             );
+        };
+        match entry.services.as_slice() {
+            // Most entries.
+            [(service, changes)] if self.watched.covers(service) => select(changes),
+            [] | [_] => {}
+            services => {
+                let ranges = selection::ranges(&self.watched, services, |(service, _)| service);
+                ranges
+                    .into_iter()
+                    .flatten()
+                    .for_each(|index| select(&services[index].1));
+            }
         }
         let guards = entry
             .guards

@@ -74,23 +74,24 @@ impl Topics {
         self.by_scope.values().flat_map(BTreeMap::values)
     }
 
-    /// Returns the topics that cover a service. The cost depends on their number and, if prefixes are watched, on the
-    /// length of the service name, but not on the number of other topics.
-    pub(crate) fn covering(&self, service: &ServiceKey) -> Vec<Arc<Topic>> {
-        let mut scopes = vec![
-            WatchScope::Service(service.clone()),
-            WatchScope::Namespace(service.namespace.clone()),
-        ];
-        if let Some(prefixes) = self.prefixes.get(&service.namespace) {
-            let name = service.service.as_str();
-            // Names are ASCII, so every byte position is a character boundary.
-            let watched = (1..=name.len()).filter_map(|len| prefixes.get(&name[..len]));
-            let prefix = |text: &String| text.parse().ok();
-            let watched = watched.filter_map(prefix);
-            scopes.extend(watched.map(|prefix| WatchScope::Prefix(service.namespace.clone(), prefix)));
+    /// Returns each topic whose scope covers one of the services once. The cost depends on their number and, if
+    /// prefixes are watched, on the length of the service names, but not on the number of other topics.
+    pub(crate) fn covering<'a>(&self, services: impl IntoIterator<Item = &'a ServiceKey>) -> Vec<Arc<Topic>> {
+        let mut found = Vec::new();
+        let mut find = |scope: WatchScope| found.extend(self.by_scope.get(&scope));
+        for service in services {
+            find(WatchScope::Service(service.clone()));
+            find(WatchScope::Namespace(service.namespace.clone()));
+            if let Some(prefixes) = self.prefixes.get(&service.namespace) {
+                let name = service.service.as_str();
+                // Names are ASCII, so every byte position is a character boundary.
+                let watched = (1..=name.len()).filter_map(|len| prefixes.get(&name[..len])?.parse().ok());
+                watched.for_each(|prefix| find(WatchScope::Prefix(service.namespace.clone(), prefix)));
+            }
         }
-        let topics = scopes.iter().filter_map(|scope| self.by_scope.get(scope));
-        topics.flat_map(BTreeMap::values).cloned().collect()
+        found.sort_by_key(|topics| topics.keys().next());
+        found.dedup_by_key(|topics| topics.keys().next());
+        found.into_iter().flat_map(BTreeMap::values).cloned().collect()
     }
 }
 

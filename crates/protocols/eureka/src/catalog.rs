@@ -3,7 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use imbl::OrdMap;
-use quorate_model::{Instance, InstanceKey, Liveness, ReadableServices, ResolvedInstance, Revision, ServiceKey};
+use quorate_model::{
+    Instance, InstanceKey, Liveness, NamespaceName, ReadableServices, ResolvedInstance, Revision, ServiceKey,
+};
 
 use crate::{
     history::{Action, History},
@@ -104,7 +106,7 @@ impl Catalog {
             return self.remove(&name, instance.key(), changed_at);
         }
         let service = instance.key().service_key();
-        if changed_at.is_some() && !self.services.contains_key(&service) {
+        if !self.services.contains_key(&service) {
             self.history
                 .gaps
                 .record(&service.service, |gaps| gaps.application = changed_at);
@@ -156,6 +158,11 @@ impl Catalog {
     /// Drops the changes that are no longer recent.
     pub(crate) fn expire(&mut self, now: Duration) {
         self.version += u64::from(self.history.expire(now));
+        let namespace = NamespaceName::default();
+        self.history.merge_gaps(|name| {
+            let (namespace, service) = (namespace.clone(), name.clone());
+            self.services.contains_key(&ServiceKey { namespace, service })
+        });
     }
 
     /// The instances of a service, regardless of permissions and namesakes.

@@ -5,7 +5,7 @@
 mod gaps;
 mod shares;
 
-use std::{mem, sync::Arc, time::Duration};
+use std::{collections::HashSet, mem, sync::Arc, time::Duration};
 
 use imbl::{OrdMap, Vector};
 use quorate_model::{InstanceKey, ReadableServices, ServiceName};
@@ -176,6 +176,19 @@ impl History {
         self.removals_len -= removal.row_len();
         self.gaps
             .record(removal.service(), |gaps| gaps.removal = Some(removal.at));
+    }
+
+    /// Limits the records of gaps. Services with instances or with retained changes keep their own records.
+    pub(crate) fn merge_gaps(&mut self, has_instances: impl Fn(&ServiceName) -> bool) {
+        if self.gaps.needs_merge() {
+            let retained: HashSet<_> = self
+                .changes
+                .values()
+                .chain(&self.removals)
+                .map(Change::service)
+                .collect();
+            self.gaps.merge(|name| retained.contains(name) || has_instances(name));
+        }
     }
 
     pub(crate) fn changes(&self) -> impl Iterator<Item = &Change> {

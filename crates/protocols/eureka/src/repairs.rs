@@ -79,6 +79,8 @@ struct Record {
     /// The number of further deltas that may follow a rejected write.
     rejections: u32,
     rejected_at: Duration,
+    /// When the host, although present, last missed a flood that a full delta may not repair.
+    flooded_at: Option<Duration>,
     /// The gaps since the host needs a refresh; 0 if it needs none.
     unrepaired_gaps: u32,
     /// The time of the last refresh that the host needed.
@@ -107,6 +109,19 @@ impl Host {
             address: request.call.address().map(|address| address.ip()),
             has_user_agent: request.head.headers.contains_key(USER_AGENT),
         }
+    }
+}
+
+// === impl Record ===
+
+impl Record {
+    /// The true hash reveals a forgotten removal or a new application, but the two can cancel out. They count as long as
+    /// another client of the host may meet both in one delta.
+    fn take_hidden_faults(&mut self, gaps: Gaps, now: Duration) -> bool {
+        let earlier_fault = gaps.removal.min(gaps.application);
+        let may_cancel =
+            |at: &mut Duration| now < *at + RETENTION && earlier_fault.is_some_and(|it| *at < it + RETENTION);
+        self.flooded_at.take_if(may_cancel).is_some()
     }
 }
 
@@ -139,17 +154,14 @@ impl Repairs {
             return random_repair(None);
         };
         let fetched_at = mem::replace(&mut record.fetched_at, now);
-        let [has_missed_changes, lacks_removal, lacks_application] =
-            [gaps.change, gaps.removal, gaps.application].map(|gap| Some(fetched_at) <= gap);
-        // A host that was present has missed a flood of changes. The true hash then reveals either fault, but the two
-        // faults can cancel out.
-        let is_incomplete = if now < fetched_at + RETENTION {
-            lacks_removal && lacks_application
-        } else {
-            lacks_removal || lacks_application
-        };
-        let needs_refresh =
-            mem::replace(&mut record.readable, readable) != readable || (has_missed_changes && is_incomplete);
+        let has_missed_changes = Some(fetched_at) <= gaps.change;
+        let is_incomplete = has_missed_changes && Some(fetched_at) <= gaps.removal.max(gaps.application);
+        let was_absent = fetched_at + RETENTION <= now;
+        if is_incomplete && !was_absent {
+            record.flooded_at = Some(now);
+        }
+        let needs_refresh = record.take_hidden_faults(gaps, now) || (is_incomplete && was_absent);
+        let needs_refresh = mem::replace(&mut record.readable, readable) != readable || needs_refresh;
         let follows_rejection = record.rejections > 0 && now < record.rejected_at + REJECTION_TIME;
         record.rejections = if follows_rejection { record.rejections - 1 } else { 0 };
         if (needs_refresh || has_missed_changes) && record.unrepaired_gaps < POSTPONING_GAPS_MAX {
@@ -281,6 +293,18 @@ mod tests {
                 ..Gaps::default()
             };
             assert_eq!(poll(&mut repairs, gaps, 2..100), [expected]);
+        }
+    }
+
+    #[test]
+    fn new_application_soon_after_a_flood_causes_a_refresh_for_further_clients() {
+        for (number, expected) in [(3, &[(24, Refresh)][..]), (8, &[])] {
+            let (mut repairs, mut gaps) = (Repairs::default(), Gaps::default());
+            repairs.record_full_fetch(HOST, ALL, INTERVAL);
+            (gaps.change, gaps.removal) = (Some(INTERVAL), Some(INTERVAL));
+            assert_eq!(poll(&mut repairs, gaps, 2..number), [(2, FullDelta)]);
+            gaps.application = Some(INTERVAL * number);
+            assert_eq!(poll(&mut repairs, gaps, number..100), expected);
         }
     }
 

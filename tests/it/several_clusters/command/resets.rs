@@ -1,12 +1,9 @@
-//! A running mirror whose watch is reset by an entry with too many changes.
-
-use std::time::Duration;
+//! A running mirror whose watch is reset, by an entry with too many changes or by the loss of a rule.
 
 use quorate_client::{Client, Write};
 use quorate_model::{Check, Checks, Probe};
-use quorate_tests::{Cluster, Loopback, id, parts, registration, service};
+use quorate_tests::{Cluster, Loopback, SETTLED_WITHIN, ensure, eventually, id, parts, registration, service};
 use serde_json::json;
-use tokio::time::sleep;
 
 use super::{instances, pull, register, secured_pair, start, wait_for_instances, wait_for_metric};
 use crate::http::client::HttpApi;
@@ -56,11 +53,36 @@ async fn reset_soon_after_the_loss_of_a_rule_removes_no_copy() {
     let _mirror = start(&target.cluster, "mirror", &line, 3).await;
 
     source.administer(&["role", "set", "reader", "read default/web"]).await;
-    // The watch resumes meanwhile, and the mirror polls the rules only every 5 s.
-    sleep(Duration::from_secs(2)).await;
     source
         .administer(&["override", "set", "--zone-out=other", "--reason=test"])
         .await;
     wait_for_metric(listener, "withheld_removals", 3).await;
     assert_eq!(instances(&target.admin).await, "db/east.1:80 db/east.2:80 db/east.3:80");
+}
+
+#[tokio::test]
+#[ignore = "long: mirrors"]
+async fn mirror_follows_a_service_again_after_a_short_loss_of_its_rule() {
+    let (source, target) = secured_pair().await;
+    let both = ["role", "set", "reader", "read default/web", "read default/db"];
+    source.administer(&both).await;
+    register(&source.admin, "db/1", 80).await;
+    let line = format!(
+        "mirror run east --from {} {}",
+        source.remote("reader"),
+        target.local("writer")
+    );
+    let _mirror = start(&target.cluster, "mirror", &line, 1).await;
+
+    source.administer(&both[..4]).await;
+    // Only a watch that has resumed with the remaining rule brings this copy.
+    register(&source.admin, "web/1", 80).await;
+    eventually(SETTLED_WITHIN, "the watch resumes", async || {
+        let found = instances(&target.admin).await;
+        ensure(found.contains("web/"), found)
+    })
+    .await;
+    source.administer(&both).await;
+    register(&source.admin, "db/2", 80).await;
+    wait_for_instances(&target.admin, "db/east.1:80 db/east.2:80 web/east.1:80").await;
 }

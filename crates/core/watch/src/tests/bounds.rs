@@ -86,6 +86,48 @@ fn oversized_entry_prevents_resuming_only_in_its_scope() {
 }
 
 #[test]
+fn entries_beyond_the_history_displace_no_small_entry_of_another_service() {
+    let mut hub = TestHub::new(Limits {
+        ring_bytes_max: 100_000,
+        ..Limits::default()
+    });
+    let own_namespace = VisibleTarget {
+        readable: ReadableServices::matching(["shop/api".parse().unwrap()]),
+        ..watched(WatchScope::Namespace("shop".parse().unwrap()))
+    };
+    let targets = [one_service("api"), own_namespace, one_service("web")];
+    let sessions = targets.each_ref().map(|it| subscribe(&hub, it));
+    for session in &sessions {
+        send_snapshot(&hub, session);
+    }
+    let large: Vec<_> = (0..1_200)
+        .map(|id| (key("web", &format!("i{id}")), Some(Availability::Enabled)))
+        .collect();
+    for id in ["a", "b", "c"] {
+        hub.apply(&large);
+        hub.put("api", id);
+    }
+    assert!(hub.inner.status().kept_bytes <= 100_000);
+    let receive = |session: &WatchSession, watched: &VisibleTarget| {
+        let mut cache = Cache::default();
+        let resets = hub.receive(session, &mut cache);
+        assert_eq!(cache.state, hub.matching(watched));
+        resets.len()
+    };
+    assert_eq!(
+        [0, 1, 2].map(|index| receive(&sessions[index], &targets[index])),
+        [0, 0, 1]
+    );
+    drop(sessions);
+    let resumed = targets.each_ref().map(|watched| {
+        let session = hub.open_session(1);
+        session.subscribe(subscription(1), watched, from(0)).unwrap();
+        receive(&session, watched)
+    });
+    assert_eq!(resumed, [0, 0, 1]);
+}
+
+#[test]
 fn memory_stays_bounded_under_repeated_oversized_entries() {
     let limits = Limits {
         ring_changes_max: 10,
@@ -330,7 +372,7 @@ fn change_queue_is_limited_by_size() {
         ..Limits::default()
     };
     let mut hub = TestHub::new(limits);
-    for (changes, expected) in [(8, ResetReason::Slow), (20, ResetReason::Compacted)] {
+    for (changes, expected) in [(8, ResetReason::Slow), (20, ResetReason::Large)] {
         let session = subscribe(&hub, &one_service("web"));
         let mut cache = Cache::default();
         hub.receive(&session, &mut cache);

@@ -287,6 +287,10 @@ impl QuorateSource {
                         self.check_rules(event);
                         None
                     }
+                    Ok(WatchEvent::Reset { reason: ResetReason::Compacted, .. }) => {
+                        self.reopen();
+                        None
+                    }
                     Ok(event) => self.apply(event, false),
                     Err(error) => {
                         self.watcher = None;
@@ -310,11 +314,18 @@ impl QuorateSource {
         }
     }
 
-    /// A watch resumes without a reset after its token has lost rules, so its next state can lack their services.
+    /// At a released source, a watch resumes without a reset after its token has lost rules, so its next state can lack their services.
     fn check_rules(&mut self, reset: WatchEvent) {
         let (cluster, known) = (self.cluster.clone(), self.access.clone());
         let check = async move { (reset, cluster.access().await.is_ok_and(|it| Some(it) == known)) };
         self.checking = Some(check.boxed_local());
+    }
+
+    /// The watch may have resumed with fewer rules, which it would keep although the poll finds the known rules again.
+    fn reopen(&mut self) {
+        let previous = self.watcher.take();
+        self.replaced = self.replaced.take().or(previous);
+        self.opening = self.cluster.clone().prepare_watch(None, Duration::ZERO).boxed_local();
     }
 
     fn fail(&mut self, error: Error) -> Event {

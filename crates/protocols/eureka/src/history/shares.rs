@@ -3,7 +3,9 @@
 //! A team has a prefix of names, under which it can invent any number of services. So names share a limit equally at each
 //! character in which they differ, and a prefix that needs less than its share leaves the rest to the other prefixes.
 
-/// Names share a smaller part of the limit without further division, which would lose most of that part to rounding.
+use std::cmp::Reverse;
+
+/// Names share a smaller part of the limit by service, because further division would lose most of that part to rounding.
 const PARTS_MAX: usize = 256;
 
 /// Something that a service retains.
@@ -14,53 +16,49 @@ pub(super) struct Use<'a, T> {
     pub(super) value: T,
 }
 
-/// The names with a common prefix, which use more than their share.
-#[derive(Debug)]
-pub(super) struct Excess<'a, T> {
-    pub(super) prefix: &'a str,
-    pub(super) uses: &'a [Use<'a, T>],
-    share: usize,
-}
-
-/// The groups that have to shrink when `limit` is exceeded. Their shares leave an eighth free, so that this is rare.
-/// `uses` are sorted by name.
-pub(super) fn excesses<'a, T>(uses: &'a [Use<'a, T>], limit: usize) -> Vec<Excess<'a, T>> {
-    let len_of = |uses: &[Use<'_, T>]| -> usize { uses.iter().map(|it| it.len).sum() };
-    let (mut undivided, mut excesses) = (vec![(uses, limit - limit / 8)], Vec::new());
+/// The values to drop when `limit` is exceeded, sorted. Lower values are older. An eighth of the limit becomes free, so
+/// that this is rare.
+pub(super) fn displaced<T: Copy + Ord>(mut uses: Vec<Use<'_, T>>, limit: usize) -> Vec<T> {
+    uses.sort_unstable_by_key(|it| (it.name, Reverse(it.value)));
+    let (mut undivided, mut displaced) = (vec![(uses.as_slice(), limit - limit / 8)], Vec::new());
     while let Some((uses, share)) = undivided.pop() {
         let Some((first, last)) = uses.first().zip(uses.last()).filter(|_| len_of(uses) > share) else {
             continue;
         };
         let pairs = first.name.bytes().zip(last.name.bytes());
-        // Names are ASCII.
-        let prefix = &first.name[..pairs.take_while(|(one, other)| one == other).count()];
-        let next_byte = |it: &Use<'_, T>| it.name.as_bytes().get(prefix.len()).copied();
+        let common_len = pairs.take_while(|(one, other)| one == other).count();
+        let next_byte = |it: &Use<'_, T>| it.name.as_bytes().get(common_len).copied();
         let branches: Vec<_> = uses.chunk_by(|one, other| next_byte(one) == next_byte(other)).collect();
         let share_of_branch = equal_share(branches.iter().map(|it| len_of(it)).collect(), share);
-        if branches.len() == 1 || share_of_branch < limit / PARTS_MAX {
-            excesses.push(Excess { prefix, uses, share });
+        let (modest, excessive): (Vec<_>, Vec<_>) = branches.into_iter().partition(|it| len_of(it) <= share_of_branch);
+        if first.name == last.name || share_of_branch < limit / PARTS_MAX {
+            let rest = share - modest.into_iter().map(len_of).sum::<usize>();
+            displaced.extend(beyond_share(&excessive, rest));
         } else {
-            undivided.extend(branches.into_iter().map(|branch| (branch, share_of_branch)));
-        }
-    }
-    excesses
-}
-
-/// The oldest values of the groups that exceed their shares. Lower values are older.
-pub(super) fn displaced<T: Copy + Ord>(mut uses: Vec<Use<'_, T>>, limit: usize) -> Vec<T> {
-    uses.sort_by_key(|it| it.name);
-    let mut displaced = Vec::new();
-    for Excess { uses, share, .. } in excesses(&uses, limit) {
-        let mut group: Vec<_> = uses.iter().map(|it| (it.value, it.len)).collect();
-        group.sort_unstable();
-        let mut len = 0;
-        for (value, own_len) in group.into_iter().rev() {
-            len += own_len;
-            displaced.extend((len > share).then_some(value));
+            undivided.extend(excessive.into_iter().map(|branch| (branch, share_of_branch)));
         }
     }
     displaced.sort_unstable();
     displaced
+}
+
+/// The values that do not fit if the services take turns, each with its newest value first.
+fn beyond_share<T: Copy + Ord>(branches: &[&[Use<'_, T>]], share: usize) -> Vec<T> {
+    let services = branches
+        .iter()
+        .flat_map(|it| it.chunk_by(|one, other| one.name == other.name));
+    let mut turns: Vec<_> = services.flat_map(|uses| uses.iter().enumerate()).collect();
+    turns.sort_unstable_by_key(|(turn, it)| (*turn, Reverse(it.value)));
+    let mut len = 0;
+    let beyond = turns.into_iter().skip_while(|(_, it)| {
+        len += it.len;
+        len <= share
+    });
+    beyond.map(|(_, it)| it.value).collect()
+}
+
+fn len_of<T>(uses: &[Use<'_, T>]) -> usize {
+    uses.iter().map(|it| it.len).sum()
 }
 
 /// The highest share with which all `needs` together stay within `limit`.
@@ -96,6 +94,18 @@ mod tests {
         let displaced = displaced_of(&names, 1_024);
         assert!(displaced.iter().all(|number| names[*number] != "team-b"));
         assert!((700..=896).contains(&(names.len() - displaced.len())));
+    }
+
+    #[test]
+    fn quiet_services_keep_their_values_between_generated_names() {
+        let mut names: Vec<_> = ["billing", "cart", "db", "feed"]
+            .repeat(4)
+            .into_iter()
+            .map(str::to_owned)
+            .collect();
+        let generated = (0..2_000_u32).map(|number| format!("{:08x}", number.wrapping_mul(0x9e37_79b9)));
+        names.extend(generated.cycle().take(20_000));
+        assert!(displaced_of(&names, 16_384)[0] >= 16);
     }
 
     #[test]

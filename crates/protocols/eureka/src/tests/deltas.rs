@@ -151,6 +151,7 @@ fn flood_of_another_team_leaves_no_gap_and_displaces_no_change() {
             let service = format!("team-a{}", id % services);
             add_and_remove(&mut catalog, native(&service, &id.to_string(), |_| ()));
         }
+        catalog.expire(Duration::ZERO);
         assert_eq!(seen(&catalog), before);
         assert!(!catalog.history.is_complete(&ReadableServices::All));
     }
