@@ -56,7 +56,7 @@ pub use batch::{BatchOutcomes, Done};
 pub use catalog::{
     available::{AvailableInstances, ServiceState, ServiceVersion},
     follower::CatalogFollower,
-    indexed_services::{ChangedService, IndexedServices, ServiceDifferences},
+    indexed_services::{ChangedService, IndexedServices},
     mirrors::OriginStatus,
     names::InstancesVersion,
     readable::ReadableCatalog,

@@ -1,10 +1,11 @@
 //! Index of the catalog: services and checks by their ids and nodes, and the last change of each topic.
 //!
-//! It follows the changes of this member's state through one session of the watch hub.
+//! It follows the changes of this member's state through a queue of the watch hub.
 
 mod changes;
 mod deadlines;
 mod instances;
+mod rebuild;
 mod table;
 mod topics;
 
@@ -18,15 +19,15 @@ use quorate_consul_mapping::{
     attributes::{self, Attributes, NODES, SERVICES, ServiceId},
     names,
 };
-use quorate_model::{Clock, InstanceChange, InstanceKey, OriginName, ResolvedInstance, Revision, ServiceKey};
-use quorate_registry::{
-    CatalogChange, CatalogFollower, ChangeBatch, IndexedServices, ReadableCatalog, Registry, ServiceChanges,
-};
+use quorate_model::{Clock, InstanceKey, OriginName, ResolvedInstance, Revision, ServiceKey};
+use quorate_registry::{CatalogChange, CatalogFollower, ChangeBatch, IndexedServices, Registry, ServiceChanges};
+use tokio::{sync::Notify, task::yield_now};
 
 use super::mapping::{checks, view::is_listed};
 use changes::Changes;
 use deadlines::Deadlines;
 use instances::Instances;
+use rebuild::Rebuild;
 use table::Presence;
 use topics::Topics;
 
@@ -45,6 +46,8 @@ pub(crate) struct Index {
     clock: Arc<dyn Clock>,
     /// Never locked across an await.
     entries: Mutex<Entries>,
+    /// Notified when a rebuild of several steps has ended.
+    rebuilt: Notify,
 }
 
 /// The content of the index, regardless of permissions. Copies are only in `copies` and `origins`, so that neither
@@ -72,6 +75,10 @@ pub(crate) struct Entries {
     indexed: IndexedServices,
     /// The revision of the state from which the tables were built.
     built_at: Revision,
+    /// The entries contain all changes up to this revision.
+    complete_at: Revision,
+    /// Later changes wait in the follower until the rebuild has ended.
+    rebuild: Option<Rebuild>,
 }
 
 /// Releases the topic of a blocking query, also if its client disconnects.
@@ -88,37 +95,65 @@ impl Index {
             follower: registry.follow([SERVICES.clone(), NODES.clone()]),
             clock: Arc::clone(registry.clock()),
             entries: Mutex::default(),
+            rebuilt: Notify::new(),
         }
     }
 
     /// Applies changes as they arrive. Never returns.
     pub(crate) async fn follow(&self) {
         loop {
-            drop(self.entries());
-            self.follower.wait().await;
+            let is_rebuilding = self.entries().rebuild.is_some();
+            if !is_rebuilding {
+                self.follower.wait().await;
+                continue;
+            }
+            while !self.continue_rebuild() {
+                yield_now().await;
+            }
+            self.rebuilt.notify_waiters();
         }
+    }
+
+    /// Returns whether the rebuild has ended.
+    fn continue_rebuild(&self) -> bool {
+        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        entries.continue_rebuild(self.clock.now());
+        entries.rebuild.is_none()
     }
 
     /// Waits until the index contains a revision that this member has applied.
     pub(crate) async fn catch_up(&self, revision: Revision) {
         self.follower.wait_processed(revision).await;
+        loop {
+            let rebuilt = self.rebuilt.notified();
+            if self.entries().complete_at >= revision {
+                return;
+            }
+            rebuilt.await;
+        }
     }
 
     /// Waits until the topic has changed after a revision.
     pub(crate) async fn wait_for_change(&self, topic: &Topic, after: Revision) {
         // Declared first, so that it is dropped after the receiver.
         let _subscription = Subscription { index: self, topic };
-        let is_ahead = after > self.follower.processed();
-        let Some(mut changes) = self.entries().topics.subscribe(topic, after, is_ahead) else {
-            return;
+        let subscribed = {
+            let mut entries = self.entries();
+            let is_ahead = after > entries.complete_at;
+            entries.topics.subscribe(topic, after, is_ahead)
         };
+        let Some(mut changes) = subscribed else { return };
         let is_open = changes.wait_for(|last| *last > after).await.is_ok();
         debug_assert!(is_open, "a channel with receivers is not released");
     }
 
-    /// Locks the entries, and applies the changes that have arrived.
+    /// Locks the entries, and applies the changes that have arrived, unless these need a long rebuild.
     pub(crate) fn entries(&self) -> MutexGuard<'_, Entries> {
         let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        if entries.rebuild.is_some() {
+            return entries;
+        }
+        let processed = self.follower.processed();
         let (mut is_replaced, mut batches) = match self.follower.pull() {
             CatalogChange::Replaced => (true, Vec::new()),
             CatalogChange::Batches(batches) => (false, batches),
@@ -133,11 +168,14 @@ impl Index {
             for after in items.filter_map(|item| item.instance()?.after.as_ref()) {
                 entries.deadlines.note_recoveries(after);
             }
-            entries.rebuild(&self.follower.catalog(), now);
-            batches.clear();
-        }
-        for batch in &batches {
-            entries.apply_batch(batch, now);
+            entries.begin_rebuild(self.follower.catalog());
+            entries.continue_rebuild(now);
+        } else {
+            for batch in &batches {
+                entries.apply_batch(batch, now);
+            }
+            let applied = batches.last().map_or(processed, |batch| batch.revision.max(processed));
+            entries.complete_at = entries.complete_at.max(applied);
         }
         entries
     }
@@ -146,31 +184,6 @@ impl Index {
 // === impl Entries ===
 
 impl Entries {
-    /// Continues with a state whose individual changes are not available. One small entry of any team can cause that,
-    /// such as the override of a large service. So unchanged services are skipped, and their queries keep waiting.
-    fn rebuild(&mut self, catalog: &ReadableCatalog, now: Duration) {
-        (self.changes, self.built_at) = (Changes::after(catalog.revision()), catalog.revision());
-        let (mut changed, mut nodes) = (BTreeSet::new(), BTreeSet::new());
-        for namespace in [&*SERVICES, &*NODES] {
-            let differences = self.indexed.advance(catalog, namespace);
-            let removed = differences.removed.iter().map(|key| (key, None));
-            for (key, service) in removed.chain(differences.changed.iter().map(|it| (it.key(), Some(it)))) {
-                changed.insert(key.clone());
-                let instances = service.map_or_else(|| self.instances.removals(key), |it| self.instances.changes(it));
-                for InstanceChange { before, after } in instances {
-                    let records = before.iter().chain(&after).filter(|_| *namespace == *NODES);
-                    nodes.extend(records.map(|it| ServiceId::of(it).node));
-                    self.replace(before.as_ref(), after.as_ref(), self.built_at, now);
-                }
-            }
-        }
-        let on_nodes = nodes.iter().flat_map(|node| self.nodes.get(node, None));
-        changed.extend(on_nodes.map(InstanceKey::service_key));
-        let names = changed.iter().filter(|key| key.namespace == *SERVICES);
-        let names = names.map(|key| names::decode(key.service.as_str()).to_ascii_lowercase());
-        self.topics.record_gap(self.built_at, &names.collect());
-    }
-
     /// Applies the changes of one entry.
     fn apply_batch(&mut self, batch: &ChangeBatch, now: Duration) {
         for changes in ServiceChanges::of(batch) {

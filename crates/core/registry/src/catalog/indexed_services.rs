@@ -21,15 +21,6 @@ struct Version {
     states: EffectiveStates,
 }
 
-/// The services that differ between an index and a state.
-#[derive(Debug, Default)]
-pub struct ServiceDifferences {
-    /// Also the new services.
-    pub changed: Vec<ChangedService>,
-    /// The services that no longer exist.
-    pub removed: Vec<ServiceKey>,
-}
-
 /// A service that an index has to compare with its own entries.
 #[derive(Debug)]
 pub struct ChangedService {
@@ -49,9 +40,10 @@ impl IndexedServices {
         }
     }
 
-    /// Begins the rebuild of a namespace, regardless of permissions. One ordered pass finds the unchanged services.
-    pub fn advance(&mut self, catalog: &ReadableCatalog, namespace: &NamespaceName) -> ServiceDifferences {
-        let (state, mut differences) = (&catalog.state, ServiceDifferences::default());
+    /// The services of a namespace that may differ from a state, regardless of permissions, with their numbers of
+    /// instances in that state. One ordered pass finds the unchanged services.
+    pub fn differences(&self, catalog: &ReadableCatalog, namespace: &NamespaceName) -> Vec<(ServiceKey, usize)> {
+        let (state, mut differences) = (&catalog.state, Vec::new());
         let first = ServiceKey {
             namespace: namespace.clone(),
             service: ServiceName::lowest(),
@@ -64,21 +56,15 @@ impl IndexedServices {
                     .is_some_and(|it| it.service.as_ptr() == Arc::as_ptr(service))
             };
             while let Some((key, _)) = known.next_if(|(key, it)| !is_same(it) && *key < service.key()) {
-                differences.removed.push(key.clone());
+                differences.push((key.clone(), 0));
             }
             let version = known.next_if(|(key, it)| is_same(it) || *key == service.key());
             let version = version.and_then(|(_, it)| it.as_ref().filter(|_| is_same(it)));
-            let states = state.effective_states(service.key());
-            if !version.is_some_and(|it| it.states.is_equivalent(&states)) {
-                let service = Arc::clone(service);
-                differences.changed.push(ChangedService { service, states });
+            if !version.is_some_and(|it| it.states.is_equivalent(&state.effective_states(service.key()))) {
+                differences.push((service.key().clone(), service.instances().len()));
             }
         }
-        differences.removed.extend(known.map(|(key, _)| key.clone()));
-        for key in &differences.removed {
-            self.0.remove(key);
-        }
-        differences.changed.iter().for_each(|it| self.record_rebuild(it));
+        differences.extend(known.map(|(key, _)| (key.clone(), 0)));
         differences
     }
 
@@ -86,15 +72,12 @@ impl IndexedServices {
     pub fn advance_service(&mut self, catalog: &ReadableCatalog, key: &ServiceKey) -> Option<ChangedService> {
         self.0.remove(key);
         let (service, states) = (catalog.state.service(key)?, catalog.state.effective_states(key));
-        Some(ChangedService { service, states }).inspect(|it| self.record_rebuild(it))
-    }
-
-    fn record_rebuild(&mut self, rebuilt: &ChangedService) {
         let version = Version {
-            service: Arc::downgrade(&rebuilt.service),
-            states: rebuilt.states.clone(),
+            service: Arc::downgrade(&service),
+            states: states.clone(),
         };
-        self.0.insert(rebuilt.key().clone(), Some(version));
+        self.0.insert(key.clone(), Some(version));
+        Some(ChangedService { service, states })
     }
 }
 

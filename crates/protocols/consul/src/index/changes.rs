@@ -36,8 +36,7 @@ impl Changes {
         if self.log.back() == Some(&change) {
             return;
         }
-        // Changes of nodes and of services arrive separately.
-        self.log.insert(self.position_after(revision), change);
+        self.log.push_back(change);
         if self.log.len() > CHANGES_MAX
             && let Some(oldest) = self.log.pop_front()
         {
@@ -65,7 +64,7 @@ mod tests {
     fn log_returns_all_changes_since_a_revision_or_none() {
         let (mut changes, key) = (Changes::after(Revision::new(5)), node_key("a").unwrap());
         let count = |changes: &Changes, since| changes.since(Revision::new(since)).map(Iterator::count);
-        for revision in [7, 7, 6] {
+        for revision in [6, 7, 7] {
             changes.record(Revision::new(revision), &key, "a");
         }
         let counts = [4, 5, 6, 7].map(|since| count(&changes, since));

@@ -1,16 +1,10 @@
 //! Keeps the catalog current: applies single changes, and compares outdated services with a state.
 
-use std::{
-    collections::{BTreeMap, HashMap},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use quorate_model::{Clock, InstanceChange, NamespaceName, ReadableServices, Resync, Revision, ServiceKey, WatchScope};
-use quorate_registry::{
-    CatalogChange, ChangeBatch, IndexedServices, ReadableCatalog, ServiceChanges, ServiceDifferences,
-};
-use tokio::task::coop::consume_budget;
+use quorate_registry::{CatalogChange, ChangeBatch, IndexedServices, ReadableCatalog, ServiceChanges};
+use tokio::task::{coop::consume_budget, yield_now};
 
 use crate::{
     catalog::{Catalog, Name},
@@ -59,7 +53,7 @@ impl Index {
     /// `pulled` has to contain all changes up to the last compared state, and `state` all of `pulled`.
     pub(super) async fn apply_pulled(&mut self, pulled: CatalogChange, state: &ReadableCatalog) {
         match pulled {
-            CatalogChange::Replaced => self.replace(state),
+            CatalogChange::Replaced => self.replace(state).await,
             CatalogChange::Batches(batches) => {
                 let (applied, mut has_wide_change) = (self.catalog.revision, false);
                 for batch in batches.iter().filter(|batch| batch.revision > applied) {
@@ -67,7 +61,7 @@ impl Index {
                     self.apply_batch(batch).await;
                 }
                 if has_wide_change {
-                    self.add_differences(state, false);
+                    self.add_differences(state, false).await;
                 }
             }
         }
@@ -78,7 +72,7 @@ impl Index {
 
     /// Marks the services with unlisted changes as outdated. Returns whether there are wider scopes with such changes.
     async fn add_unlisted(&mut self, batch: &ChangeBatch) -> bool {
-        let (mut services, mut has_wide_change) = (BTreeMap::new(), false);
+        let (mut services, mut has_wide_change) = (Vec::new(), false);
         for scope in &batch.unlisted {
             let Resync::Scope(WatchScope::Service(key)) = scope else {
                 has_wide_change = true;
@@ -88,13 +82,11 @@ impl Index {
             if self.is_compared(key, batch.revision) || self.outdated.contains(key) {
                 self.record_loss(key);
             } else {
-                services.insert(key.clone(), self.catalog.services.get(key).copied().unwrap_or(0));
+                services.push((key.clone(), 0));
             }
             consume_budget().await;
         }
-        if !services.is_empty() {
-            self.outdated.add(services, false);
-        }
+        self.add_outdated(services, false).await;
         has_wide_change
     }
 
@@ -152,8 +144,8 @@ impl Index {
     }
 
     /// Continues with a state whose individual changes are not available, such as a snapshot.
-    fn replace(&mut self, state: &ReadableCatalog) {
-        self.add_differences(state, self.catalog.services.is_empty());
+    async fn replace(&mut self, state: &ReadableCatalog) {
+        self.add_differences(state, self.catalog.services.is_empty()).await;
         if self.catalog.revision != state.revision() && state.revision().get() > FORMATION_REVISION_MAX {
             let now = Some(self.clock.now());
             self.catalog.history.gaps.record_everywhere(Gaps {
@@ -168,13 +160,23 @@ impl Index {
     }
 
     /// Marks the services that may differ from a state as outdated.
-    fn add_differences(&mut self, state: &ReadableCatalog, is_first_state: bool) {
-        let ServiceDifferences { changed, removed } = self.indexed.advance(state, &NamespaceName::default());
-        let changed = changed.iter().map(|it| (it.key().clone(), it.instances().len()));
-        let removed = removed
-            .iter()
-            .map(|key| (key.clone(), self.catalog.services.get(key).copied().unwrap_or(0)));
-        self.outdated.add(changed.chain(removed).collect(), is_first_state);
+    async fn add_differences(&mut self, state: &ReadableCatalog, is_first_state: bool) {
+        let differences = self.indexed.differences(state, &NamespaceName::default());
+        self.add_outdated(differences, is_first_state).await;
+    }
+
+    /// Takes the services with their numbers of instances in the state, or with 0.
+    async fn add_outdated(&mut self, services: Vec<(ServiceKey, usize)>, is_first_state: bool) {
+        for (number, services) in services.chunks(COMPARED_PER_TURN).enumerate() {
+            if number > 0 {
+                yield_now().await;
+            }
+            let known_len = |key| self.catalog.services.get(key).copied().unwrap_or(0);
+            let services = services
+                .iter()
+                .map(|(key, len)| (key.clone(), known_len(key).max(*len)));
+            self.outdated.add(services.collect(), is_first_state);
+        }
     }
 
     /// Compares the next outdated services. The state may contain changes that have not been pulled yet.
