@@ -466,11 +466,13 @@ impl Hub {
 impl Core {
     fn apply_changes(&mut self, entry: &Arc<EntryChanges>) {
         self.counters.changes.add(entry.changes());
+        let mut batches_len = 0;
         for topic in self.affected_topics(entry) {
             if entry.resets.affect(&topic.watched) {
                 continue;
             }
             if let Some(batch) = topic.select(entry) {
+                batches_len += batch.len();
                 topic.push(batch);
             }
         }
@@ -482,7 +484,7 @@ impl Core {
             let affected = self.topics.all().filter(|topic| entry.resets.affect(&topic.watched));
             affected.for_each(|topic| topic.reset(entry.revision, ResetReason::Large));
         }
-        self.ring.push(Arc::clone(entry));
+        self.ring.push(Arc::clone(entry), batches_len);
         self.enforce_limits();
     }
 

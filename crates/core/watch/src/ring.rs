@@ -20,7 +20,7 @@ use crate::{
 /// state costs no more.
 const SCANNED_CHANGES_MAX: usize = 16_384;
 
-/// Large entries cannot displace small entries from this fraction of the history.
+/// Large entries cannot displace small entries from this fraction of the history, or of the logs of topics.
 const SMALL_ENTRIES_DIVISOR: usize = 4;
 
 /// The changes of one log entry.
@@ -42,15 +42,18 @@ pub(crate) struct EntryChanges {
 pub(crate) struct Ring {
     changes_max: usize,
     len_max: usize,
+    topics_len_max: usize,
     /// The history is complete after this revision.
     floor: Revision,
     entries: VecDeque<Arc<EntryChanges>>,
     by_service: BTreeMap<ServiceKey, VecDeque<Revision>>,
     /// The revisions with changes that are not bound to a single service: guards and resets.
     cross_service: VecDeque<Revision>,
-    /// The revisions of the large entries, and their size.
-    large: VecDeque<Revision>,
+    /// The revisions of the large entries, with the size of their batches in the logs of topics.
+    large: VecDeque<(Revision, usize)>,
+    /// The size of the large entries, and that of their batches.
     large_len: usize,
+    large_batches_len: usize,
     changes: usize,
     len: usize,
 }
@@ -132,12 +135,14 @@ impl Ring {
         Self {
             changes_max: limits.ring_changes_max,
             len_max: limits.ring_bytes_max,
+            topics_len_max: limits.topics_len_max(),
             floor: Revision::ZERO,
             entries: VecDeque::new(),
             by_service: BTreeMap::new(),
             cross_service: VecDeque::new(),
             large: VecDeque::new(),
             large_len: 0,
+            large_batches_len: 0,
             changes: 0,
             len: 0,
         }
@@ -156,8 +161,8 @@ impl Ring {
         self.len
     }
 
-    /// Adds an entry.
-    pub(crate) fn push(&mut self, entry: Arc<EntryChanges>) {
+    /// Adds an entry, whose batches take `batches_len` bytes in the logs of topics.
+    pub(crate) fn push(&mut self, entry: Arc<EntryChanges>, batches_len: usize) {
         for (service, _) in &entry.services {
             let revisions = self.by_service.entry(service.clone()).or_default();
             revisions.push_back(entry.revision);
@@ -166,7 +171,8 @@ impl Ring {
             self.cross_service.push_back(entry.revision);
         }
         if entry.is_large() {
-            self.large.push_back(entry.revision);
+            self.large.push_back((entry.revision, batches_len));
+            self.large_batches_len += batches_len;
             self.large_len += entry.len;
         }
         self.changes += entry.changes;
@@ -182,11 +188,12 @@ impl Ring {
     /// Drops the changes of the oldest large entry, unless the small entries have to give way. Returns the entry as it
     /// was, and as it is now. Watchers of other services can still read and resume across it.
     pub(crate) fn unlist_large(&mut self) -> Option<(Arc<EntryChanges>, Arc<EntryChanges>)> {
-        let reserve = self.len_max / SMALL_ENTRIES_DIVISOR;
-        if self.len - self.large_len > reserve && self.large_len <= self.len_max - reserve {
+        let exceeds_share = |len: usize, limit: usize| len > limit - limit / SMALL_ENTRIES_DIVISOR;
+        if !exceeds_share(self.large_len, self.len_max) && !exceeds_share(self.large_batches_len, self.topics_len_max) {
             return None;
         }
-        let revision = self.large.pop_front()?;
+        let (revision, batches_len) = self.large.pop_front()?;
+        self.large_batches_len -= batches_len;
         let index = self.entries.partition_point(|entry| entry.revision < revision);
         let entry = self.entries.get_mut(index)?;
         let unlisted = Arc::new(entry.unlisted());
@@ -215,7 +222,7 @@ impl Ring {
         self.by_service.clear();
         self.cross_service.clear();
         self.large.clear();
-        (self.changes, self.len, self.large_len) = (0, 0, 0);
+        (self.changes, self.len, self.large_len, self.large_batches_len) = (0, 0, 0, 0);
     }
 
     /// Returns the entries after `from`, up to `to`, that may have changed something for a watcher. `None` if the history
@@ -247,8 +254,11 @@ impl Ring {
         for (_, changed_at) in services.filter(|(key, _)| scope.covers(key)) {
             revisions.extend(at_most(changed_at));
             if revisions.len() > SCANNED_CHANGES_MAX {
-                return None;
+                break;
             }
+        }
+        if revisions.len() > SCANNED_CHANGES_MAX {
+            return None;
         }
         let entries: Vec<Arc<EntryChanges>> = revisions
             .iter()
@@ -277,8 +287,10 @@ impl Ring {
         if entry.is_cross_service() {
             self.cross_service.pop_front();
         }
-        if entry.is_large() {
-            self.large.pop_front();
+        if entry.is_large()
+            && let Some((_, batches_len)) = self.large.pop_front()
+        {
+            self.large_batches_len -= batches_len;
             self.large_len -= entry.len;
         }
     }

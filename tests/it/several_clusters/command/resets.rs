@@ -3,6 +3,7 @@
 use quorate_client::{Client, Write};
 use quorate_model::{Check, Checks, Probe};
 use quorate_tests::{Cluster, Loopback, SETTLED_WITHIN, ensure, eventually, id, parts, registration, service};
+use rustix::process::Signal;
 use serde_json::json;
 
 use super::{instances, pull, register, secured_pair, start, wait_for_instances, wait_for_metric};
@@ -85,4 +86,30 @@ async fn mirror_follows_a_service_again_after_a_short_loss_of_its_rule() {
     source.administer(&both).await;
     register(&source.admin, "db/2", 80).await;
     wait_for_instances(&target.admin, "db/east.1:80 db/east.2:80 web/east.1:80").await;
+}
+
+#[tokio::test]
+#[ignore = "long: mirrors"]
+async fn removals_during_a_reconnect_are_not_withheld_because_another_role_has_lost_a_rule() {
+    let (source, target) = secured_pair().await;
+    source.administer(&["role", "set", "reader", "read default/d*"]).await;
+    source.create_token("other", "read default/*").await;
+    for instance in ["db/1", "db/2", "db/3"] {
+        register(&source.admin, instance, 80).await;
+    }
+    let line = format!(
+        "mirror run east --from {} {}",
+        source.remote("reader"),
+        target.local("writer")
+    );
+    let mut mirror = start(&target.cluster, "mirror", &line, 3).await;
+
+    mirror.signal(Signal::STOP);
+    source.cluster.member(1).restart();
+    source.administer(&["role", "set", "other", "read default/web"]).await;
+    for instance in ["1", "2", "3"] {
+        source.administer(&["deregister", "db", "--id", instance]).await;
+    }
+    mirror.signal(Signal::CONT);
+    wait_for_instances(&target.admin, "").await;
 }

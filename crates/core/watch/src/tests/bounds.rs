@@ -128,6 +128,31 @@ fn entries_beyond_the_history_displace_no_small_entry_of_another_service() {
 }
 
 #[test]
+fn large_entry_is_delivered_while_small_entries_fill_the_logs_of_topics() {
+    let mut hub = TestHub::new(Limits {
+        ring_changes_max: 1_000,
+        ..Limits::default()
+    });
+    let filtered = |number: u32| VisibleTarget {
+        filter: Filter {
+            metadata: Selectors::parse([format!("!k{number}")]).unwrap(),
+            ..Filter::default()
+        },
+        ..one_service("web")
+    };
+    let _sessions: Vec<_> = (0..10).map(|number| subscribe(&hub, &filtered(number))).collect();
+    let session = subscribe(&hub, &one_service("api"));
+    send_snapshot(&hub, &session);
+    (0..200).for_each(|_| hub.put("web", "a"));
+    let large: Vec<_> = (0..300)
+        .map(|id| (key("api", &format!("i{id}")), Some(Availability::Enabled)))
+        .collect();
+    hub.apply(&large);
+    hub.process();
+    assert_eq!(hub.receive(&session, &mut Cache::default()), []);
+}
+
+#[test]
 fn memory_stays_bounded_under_repeated_oversized_entries() {
     let limits = Limits {
         ring_changes_max: 10,
@@ -202,6 +227,24 @@ fn resuming_after_too_many_changes_causes_a_reset() {
         assert_eq!(hub.receive(&session, &mut cache), expected);
         assert_eq!(cache.state.len(), 1_000);
     }
+}
+
+#[test]
+fn resuming_finds_a_reset_behind_more_resets_than_are_scanned() {
+    let mut hub = TestHub::new(Limits::default());
+    for name in std::iter::repeat_n("api", 17_000).chain(["web"]) {
+        hub.revision += 1;
+        hub.feed(Changes {
+            anew: vec![Resync::Scope(WatchScope::Service(service(name)))],
+            ..Changes::default()
+        });
+    }
+    hub.process();
+    let session = hub.open_session(1);
+    session
+        .subscribe(subscription(1), &one_service("web"), from(0))
+        .unwrap();
+    assert_eq!(hub.receive(&session, &mut Cache::default()), [ResetReason::Compacted]);
 }
 
 #[test]

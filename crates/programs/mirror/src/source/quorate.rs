@@ -12,7 +12,7 @@ use quorate_consul_mapping::{
     copies::ORIGIN_KEY,
 };
 use quorate_model::{
-    ClusterId, Consistency, Filter, Include, Liveness, NamespaceName, OriginFilter, ResolvedInstance, Rule,
+    ClusterId, Consistency, Epoch, Filter, Include, Liveness, NamespaceName, OriginFilter, ResolvedInstance, Rule,
     ServiceName, TokenId,
 };
 use tokio::time::{Instant, sleep};
@@ -61,6 +61,8 @@ pub(crate) struct QuorateSource {
     access: Option<Access>,
     /// Returns a `Reset` of the running watch, and whether the token still has those rules. The watch waits meanwhile.
     checking: Option<LocalBoxFuture<'static, (WatchEvent, bool)>>,
+    /// The epoch of a watch that the next watch continues, because it is opened again with the same rules.
+    reopened_in: Option<Epoch>,
     queued: Option<Event>,
     holds: StreamMap<ServiceName, Watcher>,
     holds_max: usize,
@@ -235,6 +237,7 @@ impl QuorateSource {
             is_continued: false,
             access: None,
             checking: None,
+            reopened_in: None,
             queued: None,
             holds: StreamMap::new(),
             holds_max: HOLDS_MAX.min(ALL_HOLDS_MAX / workers),
@@ -287,8 +290,12 @@ impl QuorateSource {
                         self.check_rules(event);
                         None
                     }
-                    Ok(WatchEvent::Reset { reason: ResetReason::Compacted, .. }) => {
-                        self.reopen();
+                    Ok(WatchEvent::Reset { reason: ResetReason::Compacted, epoch, .. }) => {
+                        self.reopen(epoch);
+                        None
+                    }
+                    Ok(event @ WatchEvent::Reset { epoch, .. }) if self.reopened_in.take() == Some(epoch) => {
+                        self.check_rules(event);
                         None
                     }
                     Ok(event) => self.apply(event, false),
@@ -322,7 +329,8 @@ impl QuorateSource {
     }
 
     /// The watch may have resumed with fewer rules, which it would keep although the poll finds the known rules again.
-    fn reopen(&mut self) {
+    fn reopen(&mut self, epoch: Epoch) {
+        self.reopened_in = Some(epoch);
         let previous = self.watcher.take();
         self.replaced = self.replaced.take().or(previous);
         self.opening = self.cluster.clone().prepare_watch(None, Duration::ZERO).boxed_local();
@@ -347,6 +355,8 @@ impl QuorateSource {
         let previous = self.watcher.replace(watch.acknowledge_by_hand().open());
         self.replaced = self.replaced.take().or(previous);
         self.generation += 1;
+        self.reopened_in
+            .take_if(|_| self.access.as_ref() != Some(&start.access));
         (self.gate, self.access, self.checking) = (start.gate, Some(start.access.clone()), None);
         self.nodes.clone_from(&start.nodes);
         let cluster = self.cluster.clone();
@@ -505,7 +515,7 @@ fn convert(format: &Format, nodes: &Nodes, instance: &ResolvedInstance) -> Optio
 
 #[cfg(test)]
 mod tests {
-    use quorate_model::{Epoch, Revision};
+    use quorate_model::Revision;
 
     use super::*;
 
