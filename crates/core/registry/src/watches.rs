@@ -281,7 +281,7 @@ impl WatchStream {
         }
     }
 
-    /// A client whose rules may have been narrowed since its state needs the whole state. It would otherwise keep the
+    /// A client whose rules may have been narrowed since its state starts as a new client. It would otherwise keep the
     /// instances of services whose changes it no longer receives.
     fn check_resume(
         &self,
@@ -292,11 +292,7 @@ impl WatchStream {
         let may_have_more = self.access.caller().access_rules().is_some_and(|at| from.revision < at)
             && from.epoch.is_none_or(|own| own == epoch)
             && watched.readable.within(&watched.scope) != ReadableServices::All;
-        if may_have_more {
-            Err(ResetReason::Compacted)
-        } else {
-            Ok(from)
-        }
+        if may_have_more { Err(ResetReason::New) } else { Ok(from) }
     }
 
     /// Removes a subscription. Returns false if it did not exist.

@@ -582,7 +582,7 @@ impl Core {
 
     /// Completes the log of a topic back to `from`. Returns false if the history no longer reaches back that far, or if
     /// the log would be too large.
-    fn backfill(&self, topic: &Topic, from: Revision) -> bool {
+    fn backfill(&mut self, topic: &Topic, from: Revision) -> bool {
         let complete_after = topic.complete_after();
         if from >= complete_after {
             return true;
@@ -594,6 +594,9 @@ impl Core {
         let len: usize = batches.iter().map(|batch| batch.len()).sum();
         let fits = self.topics_len() + len <= self.topics_len_max;
         if fits {
+            for batch in &batches {
+                self.ring.count_batch(batch.revision, batch.len());
+            }
             topic.prepend(from, batches);
         }
         fits

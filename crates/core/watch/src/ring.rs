@@ -51,7 +51,8 @@ pub(crate) struct Ring {
     cross_service: VecDeque<Revision>,
     /// The revisions of the large entries, with the size of their batches in the logs of topics.
     large: VecDeque<(Revision, usize)>,
-    /// The size of the large entries, and that of their batches.
+    /// The changes and the size of the large entries, and the size of their batches.
+    large_changes: usize,
     large_len: usize,
     large_batches_len: usize,
     changes: usize,
@@ -141,6 +142,7 @@ impl Ring {
             by_service: BTreeMap::new(),
             cross_service: VecDeque::new(),
             large: VecDeque::new(),
+            large_changes: 0,
             large_len: 0,
             large_batches_len: 0,
             changes: 0,
@@ -173,11 +175,20 @@ impl Ring {
         if entry.is_large() {
             self.large.push_back((entry.revision, batches_len));
             self.large_batches_len += batches_len;
+            self.large_changes += entry.changes;
             self.large_len += entry.len;
         }
         self.changes += entry.changes;
         self.len += entry.len;
         self.entries.push_back(entry);
+    }
+
+    /// Counts a batch that a topic has taken from the history.
+    pub(crate) fn count_batch(&mut self, revision: Revision, len: usize) {
+        if let Ok(index) = self.large.binary_search_by_key(&revision, |(revision, _)| *revision) {
+            self.large[index].1 += len;
+            self.large_batches_len += len;
+        }
     }
 
     /// Returns whether the history exceeds its limits.
@@ -189,7 +200,10 @@ impl Ring {
     /// was, and as it is now. Watchers of other services can still read and resume across it.
     pub(crate) fn unlist_large(&mut self) -> Option<(Arc<EntryChanges>, Arc<EntryChanges>)> {
         let exceeds_share = |len: usize, limit: usize| len > limit - limit / SMALL_ENTRIES_DIVISOR;
-        if !exceeds_share(self.large_len, self.len_max) && !exceeds_share(self.large_batches_len, self.topics_len_max) {
+        if !exceeds_share(self.large_changes, self.changes_max)
+            && !exceeds_share(self.large_len, self.len_max)
+            && !exceeds_share(self.large_batches_len, self.topics_len_max)
+        {
             return None;
         }
         let (revision, batches_len) = self.large.pop_front()?;
@@ -202,6 +216,7 @@ impl Ring {
         if let Err(index) = self.cross_service.binary_search(&revision) {
             self.cross_service.insert(index, revision);
         }
+        self.large_changes -= large.changes;
         self.large_len -= large.len;
         self.changes = self.changes - large.changes + unlisted.changes;
         self.len = self.len - large.len + unlisted.len;
@@ -222,7 +237,8 @@ impl Ring {
         self.by_service.clear();
         self.cross_service.clear();
         self.large.clear();
-        (self.changes, self.len, self.large_len, self.large_batches_len) = (0, 0, 0, 0);
+        (self.changes, self.len) = (0, 0);
+        (self.large_changes, self.large_len, self.large_batches_len) = (0, 0, 0);
     }
 
     /// Returns the entries after `from`, up to `to`, that may have changed something for a watcher. `None` if the history
@@ -291,6 +307,7 @@ impl Ring {
             && let Some((_, batches_len)) = self.large.pop_front()
         {
             self.large_batches_len -= batches_len;
+            self.large_changes -= entry.changes;
             self.large_len -= entry.len;
         }
     }

@@ -445,35 +445,6 @@ fn oversized_entry_resets_only_affected_watchers() {
 }
 
 #[test]
-fn overflow_of_the_change_queue_resets_other_watchers_only_if_the_names_overflow() {
-    let limits = Limits {
-        ring_bytes_max: 1_000,
-        ..Limits::default()
-    };
-    for (count, of_web, of_api) in [
-        (15, ResetReason::Large, &[][..]),
-        (100, ResetReason::Compacted, &[ResetReason::Compacted]),
-    ] {
-        let mut hub = TestHub::new(limits);
-        let mut watchers = ["web", "api"].map(|name| {
-            let (session, mut cache) = (hub.open_session(1), Cache::default());
-            session
-                .subscribe(subscription(1), &one_service(name), Err(ResetReason::New))
-                .unwrap();
-            hub.receive(&session, &mut cache);
-            (session, cache)
-        });
-        for number in 0..count {
-            hub.apply(&[(key("web", &format!("i{number}")), Some(Availability::Enabled))]);
-        }
-        hub.process();
-        let resets = watchers.each_mut().map(|(session, cache)| hub.receive(session, cache));
-        assert_eq!(resets, [&[of_web], of_api]);
-        assert_eq!(watchers[0].1.state, hub.matching(&one_service("web")));
-    }
-}
-
-#[test]
 fn acknowledging_an_unsent_revision_fails() {
     let mut hub = TestHub::new(Limits::default());
     hub.put("web", "a");

@@ -253,10 +253,11 @@ pub(crate) fn ensure_in_view(view: &View, keys: &[InstanceKey]) -> Result<(), Re
 }
 
 fn keys(call: &Call, table: fn(&Entries) -> &Table, first: &str, second: Option<&str>) -> Vec<InstanceKey> {
-    table(&call.shared.index.entries())
-        .get(first, second)
-        .cloned()
-        .collect()
+    let entries = call.shared.index.entries();
+    match entries.rebuilding_since() {
+        Some(revision) => table(&entries).get_since(revision, first, second).cloned().collect(),
+        None => table(&entries).get(first, second).cloned().collect(),
+    }
 }
 
 /// Refuses an id that several other nodes have. A service is listed once for each address of its program.

@@ -87,10 +87,19 @@ fn oversized_entry_prevents_resuming_only_in_its_scope() {
 
 #[test]
 fn entries_beyond_the_history_displace_no_small_entry_of_another_service() {
-    let mut hub = TestHub::new(Limits {
+    let limits = Limits::default();
+    displaces_no_small_entry(Limits {
         ring_bytes_max: 100_000,
-        ..Limits::default()
+        ..limits
     });
+    displaces_no_small_entry(Limits {
+        ring_changes_max: 1_000,
+        ..limits
+    });
+}
+
+fn displaces_no_small_entry(limits: Limits) {
+    let mut hub = TestHub::new(limits);
     let own_namespace = VisibleTarget {
         readable: ReadableServices::matching(["shop/api".parse().unwrap()]),
         ..watched(WatchScope::Namespace("shop".parse().unwrap()))
@@ -406,6 +415,35 @@ fn topics_are_limited_and_shared_by_equal_subscriptions() {
     assert_eq!(subscribe(4, "db"), Ok(()));
     drop(session);
     assert_eq!(hub.inner.status().topics, 0);
+}
+
+#[test]
+fn overflow_of_the_change_queue_resets_other_watchers_only_if_the_names_overflow() {
+    let limits = Limits {
+        ring_bytes_max: 1_000,
+        ..Limits::default()
+    };
+    for (count, of_web, of_api) in [
+        (15, ResetReason::Large, &[][..]),
+        (100, ResetReason::Compacted, &[ResetReason::Compacted]),
+    ] {
+        let mut hub = TestHub::new(limits);
+        let mut watchers = ["web", "api"].map(|name| {
+            let (session, mut cache) = (hub.open_session(1), Cache::default());
+            session
+                .subscribe(subscription(1), &one_service(name), Err(ResetReason::New))
+                .unwrap();
+            hub.receive(&session, &mut cache);
+            (session, cache)
+        });
+        for number in 0..count {
+            hub.apply(&[(key("web", &format!("i{number}")), Some(Availability::Enabled))]);
+        }
+        hub.process();
+        let resets = watchers.each_mut().map(|(session, cache)| hub.receive(session, cache));
+        assert_eq!(resets, [&[of_web], of_api]);
+        assert_eq!(watchers[0].1.state, hub.matching(&one_service("web")));
+    }
 }
 
 #[test]

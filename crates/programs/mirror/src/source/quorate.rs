@@ -57,6 +57,8 @@ pub(crate) struct QuorateSource {
     unproved: Option<Items>,
     /// Whether that state only replaces changes that the running watch would have sent.
     is_continued: bool,
+    /// Whether the watch has sent a state. It starts anew only if rules of the source were narrowed.
+    has_state: bool,
     /// The rules with which the watch was opened.
     access: Option<Access>,
     /// Returns a `Reset` of the running watch, and whether the token still has those rules. The watch waits meanwhile.
@@ -235,6 +237,7 @@ impl QuorateSource {
             gate: Gate::default(),
             unproved: None,
             is_continued: false,
+            has_state: false,
             access: None,
             checking: None,
             reopened_in: None,
@@ -290,7 +293,7 @@ impl QuorateSource {
                         self.check_rules(event);
                         None
                     }
-                    Ok(WatchEvent::Reset { reason: ResetReason::Compacted, epoch, .. }) => {
+                    Ok(WatchEvent::Reset { reason: ResetReason::New, epoch, .. }) if self.has_state => {
                         self.reopen(epoch);
                         None
                     }
@@ -354,7 +357,7 @@ impl QuorateSource {
         let watch = watch.for_mirror(identity.current, identity.former);
         let previous = self.watcher.replace(watch.acknowledge_by_hand().open());
         self.replaced = self.replaced.take().or(previous);
-        self.generation += 1;
+        (self.generation, self.has_state) = (self.generation + 1, false);
         self.reopened_in
             .take_if(|_| self.access.as_ref() != Some(&start.access));
         (self.gate, self.access, self.checking) = (start.gate, Some(start.access.clone()), None);
@@ -372,6 +375,7 @@ impl QuorateSource {
         let is_fresh = self.gate.admits(&event, Instant::now());
         match event {
             WatchEvent::Reset { instances, .. } => {
+                self.has_state = true;
                 self.is_continued = continues && (self.unproved.is_none() || self.is_continued);
                 let items = self.unproved.insert(Items::new());
                 // Each instance is freed after its conversion.

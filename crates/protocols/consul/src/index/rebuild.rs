@@ -14,7 +14,7 @@ use quorate_consul_mapping::{
     attributes::{NODES, SERVICES, ServiceId},
     names,
 };
-use quorate_model::{InstanceChange, InstanceKey, ServiceKey};
+use quorate_model::{InstanceChange, InstanceKey, Revision, ServiceKey};
 use quorate_registry::ReadableCatalog;
 
 use super::{Changes, Entries};
@@ -29,6 +29,8 @@ pub(super) struct Rebuild {
     services: vec::IntoIter<ServiceKey>,
     /// The rest of the service that is being compared.
     changes: vec::IntoIter<InstanceChange>,
+    /// Removed last, so that a write finds a renamed service at each step.
+    removals: Vec<InstanceKey>,
     /// The nodes whose records have changed.
     nodes: BTreeSet<String>,
     /// Services on these nodes, which are not yet in `names`.
@@ -60,9 +62,15 @@ impl Entries {
             names: HashSet::with_capacity(services.len()),
             services: services.into_iter(),
             changes: vec::IntoIter::default(),
+            removals: Vec::new(),
             nodes: BTreeSet::new(),
             on_nodes: Vec::new(),
         });
+    }
+
+    /// The rows that were removed after this revision may have successors that a rebuild has not reached yet.
+    pub(crate) fn rebuilding_since(&self) -> Option<Revision> {
+        self.rebuild.as_ref().map(|_| self.complete_at)
     }
 
     /// Performs the next step of the rebuild, if there is one.
@@ -72,12 +80,17 @@ impl Entries {
             if let Some(InstanceChange { before, after }) = rest.changes.next() {
                 let records = before.iter().chain(&after).filter(|it| it.key().namespace == *NODES);
                 rest.nodes.extend(records.map(|it| ServiceId::of(it).node));
-                self.replace(before.as_ref(), after.as_ref(), self.built_at, now);
+                match after {
+                    Some(after) => self.put(&after, self.built_at, now),
+                    None => rest.removals.extend(before.map(|it| it.key().clone())),
+                }
             } else if let Some(key) = rest.services.next() {
                 let service = self.indexed.advance_service(&rest.catalog, &key);
                 let changes = service.map_or_else(|| self.instances.removals(&key), |it| self.instances.changes(&it));
                 rest.changes = changes.into_iter();
                 rest.add_name(&key);
+            } else if let Some(key) = rest.removals.pop() {
+                self.remove(&key, self.built_at);
             } else if let Some(key) = rest.on_nodes.pop() {
                 rest.add_name(&key);
             } else if let Some(node) = rest.nodes.pop_first() {
