@@ -117,7 +117,13 @@ class Rendered(release.Namespace):
         self.lose_all_volumes()
 
     def test_manifests_upgrade_those_of_the_released_chart(self):
-        self.follow([*self.preparation, self.with_old_chart(self.render), self.apply, WAIT])
+        self.follow([*self.preparation, self.with_old_chart(self.render)])
+        # That chart records the cluster in a ConfigMap, which its next object empties. A pod that starts between the
+        # two only tries to join, so both come before the pods.
+        manifests = self.directory / "quorate.yaml"
+        objects = filter(None, yaml.safe_load_all(manifests.read_text()))
+        manifests.write_text(yaml.safe_dump_all(sorted(objects, key=lambda it: it["kind"] != "ConfigMap")))
+        self.follow([self.apply, WAIT])
         self.fill()
         self.deploy()
         self.assert_intact()
