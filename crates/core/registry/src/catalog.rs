@@ -9,6 +9,7 @@ mod known_origins;
 pub(crate) mod mirrors;
 pub(crate) mod names;
 mod operator;
+pub(crate) mod outdated_services;
 pub(crate) mod pick_state;
 mod queries;
 pub(crate) mod readable;

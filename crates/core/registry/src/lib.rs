@@ -59,6 +59,7 @@ pub use catalog::{
     indexed_services::{ChangedService, IndexedServices},
     mirrors::OriginStatus,
     names::InstancesVersion,
+    outdated_services::{NeededServices, OutdatedServices, Turn},
     readable::ReadableCatalog,
     search::{FoundInstances, NamespacePage},
     service_changes::ServiceChanges,

@@ -91,5 +91,6 @@ pub use quotas::{
 };
 pub use rejection::{Limit, Rejection};
 pub use service_changes::ServiceChange;
+pub use spelling::matching as in_any_case;
 pub use state::{Cluster, FanOut, NamedUsage, Queries, QueryWrite, State};
 pub use token_shares::{Counted, TokenUsage};

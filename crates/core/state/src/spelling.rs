@@ -7,7 +7,7 @@ use std::iter;
 
 /// The entries with this name in any ASCII case, in the order of the map. `first_from` returns the first entry of the map
 /// with at least the given name, and the name of that entry.
-pub(crate) fn matching<'a, T>(
+pub fn matching<'a, T>(
     name: &'a str,
     first_from: impl Fn(&str) -> Option<(&'a str, T)> + 'a,
 ) -> impl Iterator<Item = T> + 'a

@@ -12,6 +12,8 @@ pub(crate) struct Backlog {
     small_entries: usize,
     large_entries: usize,
     names: usize,
+    /// The largest entry among `names`.
+    names_of_one_entry: usize,
 }
 
 impl Backlog {
@@ -26,9 +28,11 @@ impl Backlog {
         has_room
     }
 
-    /// Counts the names in an entry. Returns false if the queue has overflowed.
+    /// Counts the names in an entry. Returns false if the queue has overflowed. The largest entry does not count,
+    /// because one node can have more services than the limit has room for.
     pub(crate) fn admits_names(&mut self, len: usize, limit: usize) -> bool {
         self.names += if len > 0 { ENTRY_OVERHEAD_LEN + len } else { 0 };
-        self.names <= limit
+        self.names_of_one_entry = self.names_of_one_entry.max(len);
+        self.names - self.names_of_one_entry <= limit
     }
 }

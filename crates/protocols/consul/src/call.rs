@@ -8,8 +8,8 @@ use std::{
 use http::request::Parts;
 use quorate_consul_mapping::attributes::SERVICES;
 use quorate_gateway::{ReadBody, accepts_gzip};
-use quorate_model::{Consistency, Incarnation, InstanceKey, Permission, ServiceAction};
-use quorate_registry::{CallerRegistry, Header, ReadableCatalog, WithHeader};
+use quorate_model::{Consistency, Incarnation, InstanceKey, Permission, ReadableServices, ServiceAction};
+use quorate_registry::{CallerRegistry, Header, NeededServices, ReadableCatalog, WithHeader};
 use rand::{Rng as _, RngExt as _};
 use serde::Serialize;
 
@@ -18,7 +18,7 @@ use crate::{
     mapping::{
         members::{self, Member},
         ttl,
-        view::{Scope, View},
+        view::{Scope, View, service_key},
     },
     refusal::Refusal,
     request::{
@@ -32,6 +32,19 @@ const LOCALHOST: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6
 
 /// The error of Consul for a datacenter that it does not know.
 const UNKNOWN_DATACENTER: &str = "No path to datacenter";
+
+/// The services that a request looks up in the index. It does not wait for the comparison of other services.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Needs<'a> {
+    Nothing,
+    /// The services with this name in any letter case.
+    Service(&'a str),
+    /// The services that the client may change.
+    Changeable,
+    Readable,
+    /// All services, regardless of permissions.
+    All,
+}
 
 /// A request that the gateway has admitted.
 #[derive(Debug)]
@@ -124,12 +137,27 @@ impl Call {
     }
 
     /// Begins a read: waits for its barrier, and for the index.
-    pub(crate) async fn read(&self, mode: ReadMode) -> Result<Read, Refusal> {
+    pub(crate) async fn read(&self, mode: ReadMode, needs: Needs<'_>) -> Result<Read, Refusal> {
         let reading = self.registry().read_catalog(mode.into(), self.admitted.next_step());
         let WithHeader { header, value } = reading.await?;
-        self.shared.index.catch_up(value.revision()).await;
         let view = self.view_of(value);
+        self.wait_for_index(&view, needs).await;
         Ok(Read { view, header })
+    }
+
+    /// Waits until the index has the needed services of a view.
+    pub(crate) async fn wait_for_index(&self, View(catalog, _): &View, needs: Needs<'_>) {
+        let needed = || match needs {
+            Needs::Nothing => NeededServices::NONE,
+            Needs::Service(name) => NeededServices {
+                among: catalog.readable().clone(),
+                named: Some(Vec::from_iter(service_key(name))),
+            },
+            Needs::Changeable => NeededServices::all_of(catalog.registrable()),
+            Needs::Readable => NeededServices::all_of(catalog.readable().clone()),
+            Needs::All => NeededServices::all_of(ReadableServices::All),
+        };
+        self.shared.index.catch_up(catalog, needed).await;
     }
 
     /// The current state of this member.
@@ -147,7 +175,7 @@ impl Call {
 
     /// Begins a write, which has to see the earlier writes through all members.
     pub(crate) async fn view_for_write(&self) -> Result<View, Refusal> {
-        Ok(self.read(ReadMode::Consistent).await?.view)
+        Ok(self.read(ReadMode::Consistent, Needs::Changeable).await?.view)
     }
 
     /// Refuses requests for other datacenters, namespaces and partitions. A read with an origin continues with

@@ -3,15 +3,18 @@
 //! It follows the changes of this member's state through a queue of the watch hub.
 
 mod changes;
+mod comparison;
 mod deadlines;
 mod instances;
-mod rebuild;
 mod table;
 mod topics;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -19,15 +22,17 @@ use quorate_consul_mapping::{
     attributes::{self, Attributes, NODES, SERVICES, ServiceId},
     names,
 };
-use quorate_model::{Clock, InstanceKey, OriginName, ResolvedInstance, Revision, ServiceKey};
-use quorate_registry::{CatalogChange, CatalogFollower, ChangeBatch, IndexedServices, Registry, ServiceChanges};
-use tokio::{sync::Notify, task::yield_now};
+use quorate_model::{Clock, InstanceKey, OriginName, ResolvedInstance, Resync, Revision, ServiceKey, WatchScope};
+use quorate_registry::{
+    CatalogChange, CatalogFollower, ChangeBatch, IndexedServices, NeededServices, OutdatedServices, ReadableCatalog,
+    Registry, ServiceChanges,
+};
+use tokio::{sync::oneshot, task::yield_now, time::sleep};
 
 use super::mapping::{checks, view::is_listed};
 use changes::Changes;
 use deadlines::Deadlines;
 use instances::Instances;
-use rebuild::Rebuild;
 use table::Presence;
 use topics::Topics;
 
@@ -35,9 +40,12 @@ pub(crate) use deadlines::Action;
 pub(crate) use table::Table;
 pub(crate) use topics::Topic;
 
-/// The changes that are applied one by one without a pause: about 100 ms, in which the thread renews no lease. A rebuild
+/// The changes that are applied one by one without a pause: about 100 ms, in which the thread renews no lease. A gap
 /// outdates all cached lists, so it replaces only a longer backlog, such as that of a large node that fails repeatedly.
 const BACKLOG_MAX: usize = 16_384;
+
+/// The pause between two steps of a comparison, if requests wait for the lock. The lock is not fair.
+const CONTENDED_PAUSE: Duration = Duration::from_millis(1);
 
 /// The index of a member.
 #[derive(Debug)]
@@ -46,8 +54,8 @@ pub(crate) struct Index {
     clock: Arc<dyn Clock>,
     /// Never locked across an await.
     entries: Mutex<Entries>,
-    /// Notified when a rebuild of several steps has ended.
-    rebuilt: Notify,
+    /// Whether a request has had to wait for the lock since the last step of a comparison.
+    is_contended: AtomicBool,
 }
 
 /// The content of the index, regardless of permissions. Copies are only in `copies` and `origins`, so that neither
@@ -73,12 +81,9 @@ pub(crate) struct Entries {
     pub(crate) deadlines: Deadlines,
     instances: Instances,
     indexed: IndexedServices,
-    /// The revision of the state from which the tables were built.
-    built_at: Revision,
-    /// The entries contain all changes up to this revision.
-    complete_at: Revision,
-    /// Later changes wait in the follower until the rebuild has ended.
-    rebuild: Option<Rebuild>,
+    outdated: OutdatedServices<(), ()>,
+    /// The entries contain all changes up to this revision, except for those of outdated services.
+    pulled_at: Revision,
 }
 
 /// Releases the topic of a blocking query, also if its client disconnects.
@@ -95,42 +100,46 @@ impl Index {
             follower: registry.follow([SERVICES.clone(), NODES.clone()]),
             clock: Arc::clone(registry.clock()),
             entries: Mutex::default(),
-            rebuilt: Notify::new(),
+            is_contended: AtomicBool::new(false),
         }
     }
 
     /// Applies changes as they arrive. Never returns.
     pub(crate) async fn follow(&self) {
         loop {
-            let is_rebuilding = self.entries().rebuild.is_some();
-            if !is_rebuilding {
+            if !self.compare_outdated() {
                 self.follower.wait().await;
-                continue;
-            }
-            while !self.continue_rebuild() {
+            } else if self.is_contended.swap(false, Ordering::Relaxed) {
+                sleep(CONTENDED_PAUSE).await;
+            } else {
                 yield_now().await;
             }
-            self.rebuilt.notify_waiters();
         }
     }
 
-    /// Returns whether the rebuild has ended.
-    fn continue_rebuild(&self) -> bool {
-        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
-        entries.continue_rebuild(self.clock.now());
-        entries.rebuild.is_none()
+    /// Applies the changes that have arrived, and one step of comparisons. Returns whether further steps are needed.
+    fn compare_outdated(&self) -> bool {
+        let mut entries = self.entries();
+        if !entries.outdated.is_idle() {
+            entries.compare_outdated(&self.follower.catalog(), self.clock.now());
+        }
+        !entries.outdated.is_idle()
     }
 
-    /// Waits until the index contains a revision that this member has applied.
-    pub(crate) async fn catch_up(&self, revision: Revision) {
-        self.follower.wait_processed(revision).await;
-        loop {
-            let rebuilt = self.rebuilt.notified();
-            if self.entries().complete_at >= revision {
+    /// Waits until the index has the needed services as they are in a state of this member, or newer.
+    pub(crate) async fn catch_up(&self, state: &ReadableCatalog, needed: impl FnOnce() -> NeededServices) {
+        self.follower.wait_processed(state.revision()).await;
+        let compared = {
+            let mut entries = self.entries();
+            if !entries.has_outdated_services() {
                 return;
             }
-            rebuilt.await;
-        }
+            let (sender, compared) = oneshot::channel();
+            entries.outdated.wait(needed(), sender, state);
+            compared
+        };
+        // The sender is dropped at once if no needed service is outdated.
+        let _has_waited = compared.await;
     }
 
     /// Waits until the topic has changed after a revision.
@@ -139,7 +148,7 @@ impl Index {
         let _subscription = Subscription { index: self, topic };
         let subscribed = {
             let mut entries = self.entries();
-            let is_ahead = after > entries.complete_at;
+            let is_ahead = after > entries.pulled_at;
             entries.topics.subscribe(topic, after, is_ahead)
         };
         let Some(mut changes) = subscribed else { return };
@@ -147,36 +156,15 @@ impl Index {
         debug_assert!(is_open, "a channel with receivers is not released");
     }
 
-    /// Locks the entries, and applies the changes that have arrived, unless these need a long rebuild.
+    /// Locks the entries, and applies the changes that have arrived.
     pub(crate) fn entries(&self) -> MutexGuard<'_, Entries> {
-        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
-        if entries.rebuild.is_some() {
-            return entries;
-        }
+        let mut entries = self.entries.try_lock().unwrap_or_else(|_| {
+            self.is_contended.store(true, Ordering::Relaxed);
+            self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+        });
         let processed = self.follower.processed();
-        let (mut is_replaced, mut batches) = match self.follower.pull() {
-            CatalogChange::Replaced => (true, Vec::new()),
-            CatalogChange::Batches(batches) => (false, batches),
-        };
-        batches.retain(|batch| batch.revision > entries.built_at);
-        is_replaced |= batches.iter().any(|batch| !batch.unlisted.is_empty());
-        let services = batches.iter().flat_map(ServiceChanges::of);
-        is_replaced |= services.flat_map(|it| it.single()).nth(BACKLOG_MAX).is_some();
-        let now = self.clock.now();
-        if is_replaced {
-            let items = batches.iter().flat_map(|batch| batch.items.iter());
-            for after in items.filter_map(|item| item.instance()?.after.as_ref()) {
-                entries.deadlines.note_recoveries(after);
-            }
-            entries.begin_rebuild(self.follower.catalog());
-            entries.continue_rebuild(now);
-        } else {
-            for batch in &batches {
-                entries.apply_batch(batch, now);
-            }
-            let applied = batches.last().map_or(processed, |batch| batch.revision.max(processed));
-            entries.complete_at = entries.complete_at.max(applied);
-        }
+        entries.pulled_at = entries.pulled_at.max(processed);
+        entries.apply_pulled(self.follower.pull(), || self.follower.catalog(), self.clock.now());
         entries
     }
 }
@@ -184,6 +172,47 @@ impl Index {
 // === impl Entries ===
 
 impl Entries {
+    /// Whether a comparison is in progress.
+    pub(crate) fn has_outdated_services(&self) -> bool {
+        !self.outdated.is_empty()
+    }
+
+    /// `state` has to contain all of `pulled`.
+    fn apply_pulled(&mut self, pulled: CatalogChange, state: impl FnOnce() -> ReadableCatalog, now: Duration) {
+        let (mut is_wide, batches) = match pulled {
+            CatalogChange::Replaced => (true, Vec::new()),
+            CatalogChange::Batches(batches) => (false, batches),
+        };
+        let services = batches.iter().flat_map(ServiceChanges::of);
+        let is_backlog = services.flat_map(|it| it.single()).nth(BACKLOG_MAX).is_some();
+        let mut unlisted = Vec::new();
+        for batch in batches {
+            self.pulled_at = self.pulled_at.max(batch.revision);
+            if is_backlog {
+                unlisted.extend(ServiceChanges::of(&batch).map(|it| it.service().clone()));
+                for after in batch.items.iter().filter_map(|item| item.instance()?.after.as_ref()) {
+                    self.deadlines.note_recoveries(after);
+                }
+            } else {
+                self.apply_batch(&batch, now);
+            }
+            for scope in batch.unlisted {
+                match scope {
+                    Resync::Scope(WatchScope::Service(key)) => unlisted.push(key),
+                    Resync::Scope(_) | Resync::All => is_wide = true,
+                }
+            }
+        }
+        if !is_wide && unlisted.is_empty() {
+            return;
+        }
+        let state = state();
+        for namespace in [&*SERVICES, &*NODES].into_iter().filter(|_| is_wide) {
+            unlisted.extend(self.indexed.differences(&state, namespace));
+        }
+        self.record_gap(unlisted, &state, now);
+    }
+
     /// Applies the changes of one entry.
     fn apply_batch(&mut self, batch: &ChangeBatch, now: Duration) {
         for changes in ServiceChanges::of(batch) {

@@ -24,7 +24,7 @@ const REFUSALS_MAX: usize = 8;
 
 /// The name of a node as its record spells it. Version 0.3.0 may have stored several spellings: the given one comes first.
 pub(crate) fn recorded_name(call: &Call, view: &View, node: &str) -> String {
-    let records = keys(call, |entries| &entries.records, &node.to_ascii_lowercase(), None);
+    let records = keys(call, view, |entries| &entries.records, &node.to_ascii_lowercase(), None);
     let other = records.first().filter(|_| view.record(node).is_none());
     other.map_or_else(|| node.to_owned(), |key| names::decode(key.id.as_str()))
 }
@@ -52,9 +52,16 @@ pub(crate) fn service(call: &Call, view: &View, id: &str) -> Result<Option<Resol
     single(found)
 }
 
-/// The same for a write.
+/// Whether a node has a service of this API with the id that the client may change. Services of others cannot hide it.
+pub(crate) fn has_own_service(call: &Call, view: &View, node: &str, id: &str) -> bool {
+    let mut own = keys_on(call, view, node, Some(id));
+    own.retain(|key| view.may_change(key));
+    view.instances(own.iter()).any(|it| Attributes::of(&it).is_some())
+}
+
+/// The service with an id, for a write.
 pub(crate) async fn service_to_change(call: &Call, view: &View, id: &str) -> Result<Option<ResolvedInstance>, Refusal> {
-    let own = keys(call, |entries| &entries.services, id, Some(&call.agent));
+    let own = keys(call, view, |entries| &entries.services, id, Some(&call.agent));
     single(nearest_to_change(call, view, own, |entries| &entries.services, id).await?)
 }
 
@@ -92,7 +99,7 @@ pub(crate) fn single(mut found: Vec<ResolvedInstance>) -> Result<Option<Resolved
 
 /// The services on a node, and its record, that have a check with this id, regardless of permissions.
 pub(crate) fn check_on(call: &Call, view: &View, node: &str, id: &str) -> Vec<InstanceKey> {
-    let mut found = keys(call, |entries| &entries.checks, id, Some(node));
+    let mut found = keys(call, view, |entries| &entries.checks, id, Some(node));
     found.extend(record_with_check(view, node, id));
     found
 }
@@ -111,8 +118,8 @@ fn record_with_check(view: &View, node: &str, id: &str) -> Option<InstanceKey> {
 }
 
 /// The services on a node in the order of their ids, regardless of permissions: all, or those with one id.
-pub(crate) fn keys_on(call: &Call, node: &str, id: Option<&str>) -> Vec<InstanceKey> {
-    keys(call, |entries| &entries.nodes, node, id)
+pub(crate) fn keys_on(call: &Call, view: &View, node: &str, id: Option<&str>) -> Vec<InstanceKey> {
+    keys(call, view, |entries| &entries.nodes, node, id)
 }
 
 /// Those of them that the client may read.
@@ -177,7 +184,7 @@ async fn nearest_to_change(
         return Ok(prefer_own_node(call, found));
     }
     ensure_in_view(view, &own)?;
-    let all = keys(call, table, id, None);
+    let all = keys(call, view, table, id, None);
     if let Some(other) = only_one(view.changeable(&all), id, &call.agent)? {
         return Ok(Vec::from_iter(is_relayed(view, &other, id).then_some(other)));
     }
@@ -211,6 +218,7 @@ pub(crate) fn at_endpoint(
 ) -> Option<ResolvedInstance> {
     let found = keys(
         call,
+        view,
         |entries| &entries.endpoints,
         id,
         Some(&format!("{address} {port}")),
@@ -225,7 +233,7 @@ pub(crate) fn at_endpoint(
 
 /// The service with this id and address that the client has registered, and that stays on another node.
 pub(crate) fn from_source(call: &Call, view: &View, id: &str, address: &Address) -> Option<ResolvedInstance> {
-    let found = keys(call, |entries| &entries.services, id, Some(&call.agent));
+    let found = keys(call, view, |entries| &entries.services, id, Some(&call.agent));
     let mut others = view.changeable(&found).filter(|instance| !is_on_node(instance, call));
     others.find(|instance| instance.spec().endpoints().as_slice()[0].address == *address)
 }
@@ -252,12 +260,22 @@ pub(crate) fn ensure_in_view(view: &View, keys: &[InstanceKey]) -> Result<(), Re
     }
 }
 
-fn keys(call: &Call, table: fn(&Entries) -> &Table, first: &str, second: Option<&str>) -> Vec<InstanceKey> {
+fn keys(
+    call: &Call,
+    view: &View,
+    table: fn(&Entries) -> &Table,
+    first: &str,
+    second: Option<&str>,
+) -> Vec<InstanceKey> {
     let entries = call.shared.index.entries();
-    match entries.rebuilding_since() {
-        Some(revision) => table(&entries).get_since(revision, first, second).cloned().collect(),
-        None => table(&entries).get(first, second).cloned().collect(),
+    // A comparison may have removed the old row of a renamed service, and not yet reached the new row.
+    if entries.has_outdated_services() {
+        return table(&entries)
+            .get_since(view.0.revision(), first, second)
+            .cloned()
+            .collect();
     }
+    table(&entries).get(first, second).cloned().collect()
 }
 
 /// Refuses an id that several other nodes have. A service is listed once for each address of its program.

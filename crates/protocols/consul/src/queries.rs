@@ -18,7 +18,7 @@ use serde::Serialize;
 use serde_json::{Value as Json, json};
 
 use crate::{
-    call::{Call, Read, is_origin},
+    call::{Call, Needs, Read, is_origin},
     json,
     mapping::{
         entities::{Service, Status},
@@ -127,7 +127,7 @@ pub(crate) async fn get(call: Arc<Call>) -> Result<Response, Refusal> {
 async fn begin(call: &Call) -> Result<Read, Refusal> {
     call.check_scope()?;
     let mode = call.parameters.read_options()?.mode;
-    call.read(mode).await
+    call.read(mode, Needs::Nothing).await
 }
 
 /// Renders the response on a worker.

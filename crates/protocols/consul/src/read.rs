@@ -19,7 +19,7 @@ use serde_json::Value as Json;
 use tokio::time::{sleep, timeout};
 
 use crate::{
-    call::{Call, Read},
+    call::{Call, Needs, Read},
     index::Topic,
     lookup,
     mapping::view::{View, service_key},
@@ -115,7 +115,12 @@ async fn query_nothing(call: &Arc<Call>, shape: &'static Json) -> Result<Respons
 /// Begins the read of a query, after a change of the topic or at the end of its time.
 async fn wait(call: &Arc<Call>, topic: &Topic, shape: &'static Json, options: ReadOptions) -> Result<Read, Refusal> {
     call.check_scope()?;
-    let read = call.read(options.mode).await?;
+    let needs = match topic.service_name() {
+        Some(name) => Needs::Service(name),
+        None if *topic == Topic::Constant => Needs::Nothing,
+        None => Needs::Readable,
+    };
+    let read = call.read(options.mode, needs).await?;
     call.check_origin(&read.view)?;
     if is_ahead(options.after, &read) {
         // Such an index is from another cluster or from before a restore, unless this member lags.
@@ -125,6 +130,7 @@ async fn wait(call: &Arc<Call>, topic: &Topic, shape: &'static Json, options: Re
         if let Some(newest) = Box::pin(read_with_quorum(call)).await.transpose()?
             && is_ahead(options.after, &newest)
         {
+            call.wait_for_index(&newest.view, needs).await;
             return Ok(newest);
         }
     }
@@ -149,7 +155,7 @@ async fn wait(call: &Arc<Call>, topic: &Topic, shape: &'static Json, options: Re
     };
     call.admitted.block(options.wait, changed).await??;
     // The first read has passed the barrier, and this state is newer.
-    call.read(ReadMode::Stale).await
+    call.read(ReadMode::Stale, needs).await
 }
 
 /// Whether the state has not reached an index. Responses have the index 1 even before the first change.
@@ -189,7 +195,7 @@ pub(crate) async fn wait_for_isolation(call: &Call, mode: ReadMode) -> Refusal {
     let mut readiness = call.shared.readiness.clone();
     loop {
         drop(readiness.wait_for(|is_ready| !is_ready).await);
-        if let Err(refusal) = call.read(mode).await {
+        if let Err(refusal) = call.read(mode, Needs::Nothing).await {
             return refusal;
         }
         sleep(QUORUM_TIMEOUT).await;
@@ -204,39 +210,44 @@ fn with_filter<T>(call: &Call, shape: &Json, render: impl FnOnce(&Filter) -> Res
     Ok(rendered)
 }
 
-/// Responds to a read without an index, whose response is short.
+/// Responds to a read that needs no service, and whose response is short.
 async fn respond(call: &Call, render: impl FnOnce(&View) -> Result<Reply, Refusal>) -> Result<Response, Refusal> {
     call.check_scope()?;
-    render(&read_newest(call).await?.view)?.send(call)
+    render(&read_newest(call, Needs::Nothing).await?.view)?.send(call)
 }
 
-/// The same for a list, which a worker encodes.
+/// Responds to a read without an index with a list, which a worker encodes.
 async fn respond_with_list(
     call: Arc<Call>,
+    needs: Needs<'_>,
     render: impl FnOnce(&Call, &View) -> Result<Reply, Refusal> + Send + 'static,
 ) -> Result<Response, Refusal> {
     call.check_scope()?;
-    let Read { view, .. } = read_newest(&call).await?;
+    let Read { view, .. } = read_newest(&call, needs).await?;
     let worker = call.admitted.worker().await?;
     worker.run(move || render(&call, &view)?.send(&call)).await?
 }
 
 /// Begins a read that includes the client's writes through other members. Without a quorum it uses the state of this
 /// member, because an agent of Consul responds then as well.
-async fn read_newest(call: &Call) -> Result<Read, Refusal> {
-    if let Some(read) = read_with_quorum(call).await {
-        return read;
-    }
-    call.read(ReadMode::Stale).await
+async fn read_newest(call: &Call, needs: Needs<'_>) -> Result<Read, Refusal> {
+    let read = match read_with_quorum(call).await {
+        Some(read) => read?,
+        None => call.read(ReadMode::Stale, Needs::Nothing).await?,
+    };
+    call.wait_for_index(&read.view, needs).await;
+    Ok(read)
 }
 
-/// Begins a linearizable read. None if no quorum confirms it in time.
+/// Begins a linearizable read that needs no service. None if no quorum confirms it in time.
 pub(crate) async fn read_with_quorum(call: &Call) -> Option<Result<Read, Refusal>> {
     let is_ready = *call.shared.readiness.borrow();
     if !is_ready {
         return None;
     }
-    let read = timeout(QUORUM_TIMEOUT, call.read(ReadMode::Default)).await.ok()?;
+    let read = timeout(QUORUM_TIMEOUT, call.read(ReadMode::Default, Needs::Nothing))
+        .await
+        .ok()?;
     let is_unavailable = read.as_ref().is_err_and(|refusal| refusal.code().is_server_error());
     (!is_unavailable).then_some(read)
 }

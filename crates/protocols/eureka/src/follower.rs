@@ -17,14 +17,14 @@ use self::index::Index;
 pub(crate) use self::index::apply;
 use crate::{
     catalog::Catalog,
-    outdated::{Shown, Wait},
+    outdated::{Shown, Waiting},
     refusal::Refusal,
 };
 
 /// The requests that begin their wait at a time. The gateway limits the number of all requests.
 const ARRIVING_MAX: usize = 1_024;
 
-type Request = (Shown, oneshot::Sender<Catalog>);
+type Request = (Shown, Waiting);
 
 /// The source of states of the catalog.
 #[derive(Debug)]
@@ -74,39 +74,31 @@ impl Follower {
 impl Following {
     /// Never returns.
     async fn run(mut self, mut requests: mpsc::Receiver<Request>) {
-        let (mut arrived, mut waiting) = (Vec::new(), Vec::new());
+        let (mut arrived, mut ready) = (Vec::<Request>::new(), Vec::new());
         loop {
             // Pulled at once, so that further changes cannot delay the waiting requests.
-            let pulled = self.changes.pull();
-            self.index.apply_pulled(pulled, &self.changes.catalog()).await;
-            let begin = |(shown, sender): Request| (self.index.outdated().begin_wait(shown), sender);
-            waiting.extend(arrived.drain(..).map(begin));
-            waiting = self.respond(waiting).await;
-            if self.index.outdated().is_empty() {
+            let (pulled, state) = (self.changes.pull(), self.changes.catalog());
+            self.index.apply_pulled(pulled, &state).await;
+            for (shown, request) in arrived.drain(..) {
+                ready.extend(self.index.outdated().wait(shown, request, &state));
+                consume_budget().await;
+            }
+            drop(state);
+            for request in ready.drain(..) {
+                let _client_has_left = request.send(self.index.catalog().clone());
+                consume_budget().await;
+            }
+            if self.index.outdated().is_idle() {
                 tokio::select! {
                     () = self.changes.wait() => {}
                     1.. = requests.recv_many(&mut arrived, ARRIVING_MAX) => {}
                 }
             } else {
                 let state = self.changes.catalog();
-                self.index.compare_outdated(&state).await;
+                ready = self.index.compare_outdated(&state).await;
                 self.changes.wait_processed(state.revision()).await;
                 arrived.extend(std::iter::from_fn(|| requests.try_recv().ok()).take(ARRIVING_MAX));
             }
         }
-    }
-
-    /// Returns the requests that still wait.
-    async fn respond(&self, requests: Vec<(Wait, oneshot::Sender<Catalog>)>) -> Vec<(Wait, oneshot::Sender<Catalog>)> {
-        let mut waiting = Vec::new();
-        for (mut wait, sender) in requests.into_iter().filter(|(_, sender)| !sender.is_closed()) {
-            if self.index.outdated().delays(&mut wait) {
-                waiting.push((wait, sender));
-            } else {
-                let _client_has_left = sender.send(self.index.catalog().clone());
-            }
-            consume_budget().await;
-        }
-        waiting
     }
 }

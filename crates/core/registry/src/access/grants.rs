@@ -76,6 +76,11 @@ impl Grants {
         self.services(ServiceAction::Read)
     }
 
+    /// The services in which the caller may register instances.
+    pub(crate) fn registrable(&self) -> ReadableServices {
+        self.services(ServiceAction::Register)
+    }
+
     /// The services that the caller may operate.
     pub(crate) fn operable(&self) -> ReadableServices {
         self.services(ServiceAction::Operate)

@@ -1,4 +1,4 @@
-//! Finds the services that have changed since an index was last rebuilt, so that a rebuild skips all other services.
+//! Finds the services that have changed since an index last compared them, so that it can skip all other services.
 
 use std::{
     collections::BTreeMap,
@@ -10,7 +10,7 @@ use quorate_state::{EffectiveStates, Service};
 
 use crate::ReadableCatalog;
 
-/// The services of an index as they were at their last rebuild, or `None` if the index has changed them since.
+/// The services of an index as they were at their last comparison, or `None` if the index has changed them since.
 #[derive(Debug, Default)]
 pub struct IndexedServices(BTreeMap<ServiceKey, Option<Version>>);
 
@@ -40,9 +40,9 @@ impl IndexedServices {
         }
     }
 
-    /// The services of a namespace that may differ from a state, regardless of permissions, with their numbers of
-    /// instances in that state. One ordered pass finds the unchanged services.
-    pub fn differences(&self, catalog: &ReadableCatalog, namespace: &NamespaceName) -> Vec<(ServiceKey, usize)> {
+    /// The services of a namespace that may differ from a state, regardless of permissions. One ordered pass finds the
+    /// unchanged services.
+    pub fn differences(&self, catalog: &ReadableCatalog, namespace: &NamespaceName) -> Vec<ServiceKey> {
         let (state, mut differences) = (&catalog.state, Vec::new());
         let first = ServiceKey {
             namespace: namespace.clone(),
@@ -56,19 +56,19 @@ impl IndexedServices {
                     .is_some_and(|it| it.service.as_ptr() == Arc::as_ptr(service))
             };
             while let Some((key, _)) = known.next_if(|(key, it)| !is_same(it) && *key < service.key()) {
-                differences.push((key.clone(), 0));
+                differences.push(key.clone());
             }
             let version = known.next_if(|(key, it)| is_same(it) || *key == service.key());
             let version = version.and_then(|(_, it)| it.as_ref().filter(|_| is_same(it)));
             if !version.is_some_and(|it| it.states.is_equivalent(&state.effective_states(service.key()))) {
-                differences.push((service.key().clone(), service.instances().len()));
+                differences.push(service.key().clone());
             }
         }
-        differences.extend(known.map(|(key, _)| (key.clone(), 0)));
+        differences.extend(known.map(|(key, _)| key.clone()));
         differences
     }
 
-    /// Begins the rebuild of one service. Returns `None` if the service does not exist.
+    /// Begins the comparison of one service. Returns `None` if the service does not exist.
     pub fn advance_service(&mut self, catalog: &ReadableCatalog, key: &ServiceKey) -> Option<ChangedService> {
         self.0.remove(key);
         let (service, states) = (catalog.state.service(key)?, catalog.state.effective_states(key));

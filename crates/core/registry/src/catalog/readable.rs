@@ -124,6 +124,11 @@ impl ReadableCatalog {
             .allows(&Permission::Service(ServiceAction::Register, key).into())
     }
 
+    /// The services in which the caller may register instances.
+    pub fn registrable(&self) -> ReadableServices {
+        self.grants.registrable()
+    }
+
     /// Whether the caller may register instances of some service.
     pub fn may_register_any(&self) -> bool {
         self.grants

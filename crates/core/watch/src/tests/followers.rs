@@ -66,6 +66,20 @@ fn backlog_of_large_entries_leaves_small_entries_listed() {
 }
 
 #[test]
+fn entry_with_more_names_than_the_queue_has_room_for_replaces_nothing() {
+    let mut hub = with_history_of(2_000);
+    let follower = follow(&hub);
+    let anew: Vec<_> = (100..200).flat_map(|it| unlisted(&format!("web-{it}"))).collect();
+    hub.revision += 1;
+    hub.feed(Changes {
+        anew: anew.clone(),
+        ..Changes::default()
+    });
+    hub.put("api", "a");
+    assert_eq!(pull(&follower), [(0, anew), (1, vec![])]);
+}
+
+#[test]
 fn endless_backlog_ends_in_a_replacement() {
     let mut hub = with_history_of(2_000);
     let follower = follow(&hub);

@@ -64,8 +64,13 @@ impl Topic {
         Self::Health(name.to_ascii_lowercase())
     }
 
-    fn without_origins(&self) -> &Self {
-        if let Self::OfOrigins(topic) = self { topic } else { self }
+    /// The name in lower case, if the topic is one service.
+    pub(crate) fn service_name(&self) -> Option<&str> {
+        match self {
+            Self::Service(name) | Self::Health(name) => Some(name),
+            Self::OfOrigins(topic) => topic.service_name(),
+            Self::Node(_) | Self::Nodes | Self::Registrations | Self::All | Self::Constant => None,
+        }
     }
 }
 
@@ -88,10 +93,12 @@ impl Topics {
 
     /// Records a change, and wakes the queries of the topic.
     pub(super) fn record(&mut self, topic: Topic, revision: Revision) {
+        // A gap can raise the base beyond changes that have not been pulled yet.
+        let queries = self.awaited.get(&topic).filter(|it| *it.changed_at.borrow() < revision);
+        self.wakeups += queries.map_or(0, |it| it.wake(revision));
         if revision <= self.last_change(&topic) {
             return;
         }
-        self.wakeups += self.awaited.get(&topic).map_or(0, |it| it.wake(revision));
         self.changes.insert(topic, revision);
         if self.changes.len() > TOPICS_MAX {
             self.record_all(revision);
@@ -103,14 +110,20 @@ impl Topics {
         self.raise_base(revision, |_, _| true);
     }
 
-    /// Records unknown changes up to `revision`, after which only the services with the `changed` names in lower case
-    /// differ. A query that has waited for another service since before these changes still has the right response.
-    pub(super) fn record_gap(&mut self, revision: Revision, changed: &HashSet<String>) {
+    /// Records unknown changes of the services with the `changed` names, up to `revision`. A query that has waited for
+    /// another service since before these changes still has the right response.
+    pub(super) fn record_gap(&mut self, revision: Revision, changed: impl Iterator<Item = String>) {
+        let awaited = self.awaited.keys().filter_map(Topic::service_name);
+        let mut unchanged: HashSet<_> = awaited.map(str::to_owned).collect();
+        for mut name in changed {
+            if unchanged.is_empty() {
+                break;
+            }
+            name.make_ascii_lowercase();
+            unchanged.remove(&name);
+        }
         self.raise_base(revision, |topic, queries| {
-            let (Topic::Service(name) | Topic::Health(name)) = topic.without_origins() else {
-                return true;
-            };
-            queries.is_ahead || changed.contains(name)
+            queries.is_ahead || !topic.service_name().is_some_and(|name| unchanged.contains(name))
         });
     }
 
@@ -181,7 +194,7 @@ mod tests {
             (Topic::health("other"), false),
         ];
         let queries = queries.map(|(topic, is_ahead)| topics.subscribe(&topic, known, is_ahead).unwrap());
-        topics.record_gap(Revision::new(9), &["changed".to_owned()].into());
+        topics.record_gap(Revision::new(9), ["CHANGED".to_owned()].into_iter());
         assert_eq!(queries.each_ref().map(|it| it.borrow().get()), [9, 9, 9, 9, 0]);
         // Its client may have seen a state within the gap.
         assert!(
@@ -189,8 +202,9 @@ mod tests {
                 .subscribe(&Topic::health("other"), Revision::new(7), false)
                 .is_none()
         );
-        topics.record(Topic::health("other"), Revision::new(10));
-        assert_eq!(queries[4].borrow().get(), 10);
+        // The state of the gap contains this change, which is pulled afterwards.
+        topics.record(Topic::health("other"), Revision::new(8));
+        assert_eq!(queries[4].borrow().get(), 8);
     }
 
     #[test]

@@ -15,7 +15,7 @@ use super::{
     short_response,
 };
 use crate::{
-    call::Call,
+    call::{Call, Needs},
     json, lookup,
     mapping::{
         checks::{self, AGENT_HEALTH},
@@ -102,15 +102,29 @@ async fn requirements(call: &Call, request: &SessionRequest) -> Result<Vec<Requi
         return Ok(Vec::new());
     }
     let view = call.view_for_write().await?;
-    let recorded = lookup::recorded_name(call, &view, node);
+    if let Ok(found) = requirements_in(call, &view, request)
+        && found
+            .iter()
+            .all(|it| it.dependency.instance.namespace == *NODES || view.may_change(&it.dependency.instance))
+    {
+        return Ok(found);
+    }
+    call.wait_for_index(&view, Needs::Readable).await;
+    requirements_in(call, &view, request)
+}
+
+fn requirements_in(call: &Call, view: &View, request: &SessionRequest) -> Result<Vec<Requirement>, Refusal> {
+    let (node, ids) = (&request.node, request.description.check_ids());
+    let is_own_node = node.eq_ignore_ascii_case(&call.agent);
+    let recorded = lookup::recorded_name(call, view, node);
     let node = if is_own_node { &call.agent } else { &recorded };
-    if !is_own_node && !may_read_node(call, &view, node) {
+    if !is_own_node && !may_read_node(call, view, node) {
         return Err(Refusal::internal(MISSING_NODE));
     }
     let external = (view.record(node)).filter(|record| Attributes::of(record).is_some_and(|it| it.is_external));
     let mut found = Vec::new();
     for id in ids {
-        match find_check(call, &view, node, id) {
+        match find_check(call, view, node, id) {
             Some(requirement) => found.push(requirement),
             None if id == AGENT_HEALTH && external.is_none() => {}
             None => return Err(Refusal::internal(format!("Missing check '{id}' registration"))),

@@ -15,7 +15,7 @@ use super::{
     read_newest, respond, respond_with_list, with_filter,
 };
 use crate::{
-    call::{Call, Read},
+    call::{Call, Needs, Read},
     index::Topic,
     lookup,
     mapping::{
@@ -32,13 +32,17 @@ use crate::{
 /// The name of the header with the reason of a status.
 const REASON: &str = "x-consul-reason";
 
-/// The service with an id: on the node of the client, or on any other if only one has it.
-fn find(call: &Call, view: &View, id: &str) -> Result<Option<Service>, Refusal> {
-    let instance = lookup::service(call, view, id)?;
-    Ok(instance.map(|instance| {
+/// Reads the service with an id: on the node of the client, or on any other if only one has it.
+async fn find(call: &Call, id: &str) -> Result<(View, Option<Service>), Refusal> {
+    let Read { view, .. } = read_newest(call, Needs::Changeable).await?;
+    if !lookup::has_own_service(call, &view, &call.agent, id) {
+        call.wait_for_index(&view, Needs::Readable).await;
+    }
+    let service = lookup::service(call, &view, id)?.map(|instance| {
         let ServiceId { node, .. } = ServiceId::of(&instance);
         registration(&instance, &Arc::new(view.node(&node)))
-    }))
+    });
+    Ok((view, service))
 }
 
 /// Facts about the agent and the member.
@@ -103,7 +107,7 @@ pub(crate) async fn members(call: Arc<Call>) -> Result<Response, Refusal> {
 
 /// The services on the node of the client, by their ids.
 pub(crate) async fn services(call: Arc<Call>) -> Result<Response, Refusal> {
-    let response = respond_with_list(call, |call, view| {
+    let response = respond_with_list(call, Needs::Readable, |call, view| {
         with_filter(call, &shapes::AGENT_SERVICE, |filter| {
             let services = services_on(call, view, &call.agent).map(|service| service.agent_json());
             Reply::json(call, &by_id(filter.select(services), "ID", "Service"))
@@ -114,7 +118,7 @@ pub(crate) async fn services(call: Arc<Call>) -> Result<Response, Refusal> {
 
 /// The checks of the node of the client and of its services, by their ids.
 pub(crate) async fn checks(call: Arc<Call>) -> Result<Response, Refusal> {
-    let response = respond_with_list(call, |call, view| {
+    let response = respond_with_list(call, Needs::Readable, |call, view| {
         with_filter(call, &shapes::CHECK, |filter| {
             let (node, services) = (
                 super::catalog::visible_node(call, view, &call.agent),
@@ -145,8 +149,8 @@ pub(crate) async fn service(call: Arc<Call>) -> Result<Response, Refusal> {
     let until = Instant::now() + options.wait;
     let known = call.parameters.get("hash").unwrap_or_default();
     loop {
-        let Read { view, .. } = read_newest(&call).await?;
-        let found = find(&call, &view, id)?.ok_or_else(|| Refusal::not_found(format!("unknown service ID: {id}")))?;
+        let (view, found) = find(&call, id).await?;
+        let found = found.ok_or_else(|| Refusal::not_found(format!("unknown service ID: {id}")))?;
         let mut value = found.agent_json();
         let hash = format!("{:x}", xxh3_64(value.to_string().as_bytes()));
         let is_over = Instant::now() >= until || call.shared.stopping.is_cancelled();
@@ -171,27 +175,21 @@ pub(crate) async fn service(call: Arc<Call>) -> Result<Response, Refusal> {
 /// The health of the service with an id.
 pub(crate) async fn health_by_id(call: Arc<Call>) -> Result<Response, Refusal> {
     let id = call.required("Missing serviceID")?;
-    let render = |view: &View| {
-        let Some(service) = find(&call, view, id)? else {
-            let none = json!({ "AggregatedStatus": "critical", "Service": null, "Checks": null });
-            return health_reply(
-                &call,
-                &none,
-                StatusCode::NOT_FOUND,
-                &format!("ServiceId {id} not found"),
-            );
-        };
-        let status = service.status();
-        health_reply(&call, &health_json(&service), code(status), status.as_str())
+    call.check_scope()?;
+    let (_, Some(service)) = find(&call, id).await? else {
+        let none = json!({ "AggregatedStatus": "critical", "Service": null, "Checks": null });
+        let reason = format!("ServiceId {id} not found");
+        return health_reply(&call, &none, StatusCode::NOT_FOUND, &reason)?.send(&call);
     };
-    respond(&call, render).await
+    let status = service.status();
+    health_reply(&call, &health_json(&service), code(status), status.as_str())?.send(&call)
 }
 
 /// The health of all services with a name on the node of the client.
 pub(crate) async fn health_by_name(call: Arc<Call>) -> Result<Response, Refusal> {
     call.required("Missing service Name")?;
     drop(super::count_lookup(&call, &Topic::health(&call.argument)));
-    let response = respond_with_list(call, |call, view| {
+    let response = respond_with_list(Arc::clone(&call), Needs::Service(&call.argument), |call, view| {
         let name = &call.argument;
         let services: Vec<_> = services_on(call, view, &call.agent)
             .filter(|service| service.name == *name)
@@ -266,7 +264,7 @@ fn detailed(check: Json) -> Json {
 
 /// There is nothing to load: changed files are used without a request.
 pub(crate) async fn reload(call: Arc<Call>) -> Result<(), Refusal> {
-    read_newest(&call).await.map(drop)
+    read_newest(&call, Needs::Nothing).await.map(drop)
 }
 
 /// Refuses to stream logs, like Consul does with an unknown level.

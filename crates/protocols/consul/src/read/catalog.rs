@@ -8,7 +8,7 @@ use serde_json::{Value as Json, json};
 
 use super::{list::List, query, query_list, query_nothing, respond_with_list};
 use crate::{
-    call::Call,
+    call::{Call, Needs},
     index::{Entries, Table, Topic},
     json, lookup,
     mapping::{
@@ -30,7 +30,7 @@ struct NodeServices<T> {
 
 /// The own datacenter, and then the origins of the copies that the client may read.
 pub(crate) async fn datacenters(call: Arc<Call>) -> Result<Response, Refusal> {
-    let response = respond_with_list(call, |call, view| {
+    let response = respond_with_list(call, Needs::Readable, |call, view| {
         call.check_origin(view)?;
         let (own, entries) = (&*call.shared.datacenter, call.shared.index.entries());
         let readable = (entries.origins.keys()).filter(|(_, service)| view.0.readable().contains(service));

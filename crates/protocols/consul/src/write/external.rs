@@ -18,7 +18,7 @@ use super::{
     services,
 };
 use crate::{
-    call::Call,
+    call::{Call, Needs},
     lookup,
     read::catalog::may_read_node,
     refusal::Refusal,
@@ -82,7 +82,12 @@ async fn plan_registration<'a>(mut plan: Plan<'a>, registration: &Registration) 
 /// The service to which a check is added.
 async fn checked_service(plan: &Plan<'_>, node: &str, id: &str) -> Result<ResolvedInstance, Refusal> {
     let recorded = lookup::recorded_name(plan.call, &plan.view, node);
-    let found = lookup::to_change(plan.call, &plan.view, &lookup::keys_on(plan.call, &recorded, Some(id))).await?;
+    let found = lookup::to_change(
+        plan.call,
+        &plan.view,
+        &lookup::keys_on(plan.call, &plan.view, &recorded, Some(id)),
+    )
+    .await?;
     let found = found.into_iter().find(|instance| Attributes::of(instance).is_some());
     found.ok_or_else(|| {
         Refusal::internal(format!(
@@ -100,10 +105,8 @@ async fn edit_record(plan: &mut Plan<'_>, name: &str, registration: &Registratio
         ..
     } = registration;
     let call = plan.call;
-    // A service shows its node to its readers. This comes first, so that the response does not reveal whether it exists.
-    if name != call.agent && !may_read_node(call, &plan.view, name) {
-        call.authorize(&attributes::node_key(name)?).await?;
-    }
+    // This comes first, so that the response does not reveal whether it exists.
+    authorize_node(plan, name).await?;
     let has_services = || call.shared.index.entries().has_services(name);
     let keeps_node = *skips_node_update && (plan.view.record(name).is_some() || has_services());
     if keeps_node && node_checks.is_empty() {
@@ -127,6 +130,22 @@ async fn edit_record(plan: &mut Plan<'_>, name: &str, registration: &Registratio
     Ok(Some(edit))
 }
 
+/// Refuses a client that may neither read nor change a node. A service shows its node to its readers.
+async fn authorize_node(plan: &Plan<'_>, name: &str) -> Result<(), Refusal> {
+    let (call, view) = (plan.call, &plan.view);
+    if name == call.agent || may_read_node(call, view, name) {
+        return Ok(());
+    }
+    let key = attributes::node_key(name)?;
+    if !view.may_change(&key) {
+        call.wait_for_index(view, Needs::Readable).await;
+        if may_read_node(call, view, name) {
+            return Ok(());
+        }
+    }
+    call.authorize(&key).await
+}
+
 /// Stores the new address of a node in the services that use it.
 async fn move_services(
     plan: &mut Plan<'_>,
@@ -136,7 +155,10 @@ async fn move_services(
 ) -> Result<(), Refusal> {
     let parsed = Address::from_input(address)?;
     plan.require_none_added(|set| set.node = Some(names::encode(node, false)));
-    let on_node: Vec<_> = plan.view.changeable(&lookup::keys_on(plan.call, node, None)).collect();
+    let on_node: Vec<_> = plan
+        .view
+        .changeable(&lookup::keys_on(plan.call, &plan.view, node, None))
+        .collect();
     for instance in on_node {
         let follows = || Attributes::of(&instance).is_some_and(|attributes| attributes.uses_node_address);
         let has_moved = instance.spec().endpoints().as_slice()[0].address == parsed;
@@ -165,12 +187,20 @@ async fn plan_deregistration<'a>(mut plan: Plan<'a>, deregistration: &Deregistra
             check_id,
         },
     ) = (plan.call, deregistration);
+    // The removal of a service that the client may only read has to be refused, and must not succeed as one of nothing.
+    if !service_id
+        .as_deref()
+        .is_some_and(|id| lookup::has_own_service(call, &plan.view, node, id))
+    {
+        call.wait_for_index(&plan.view, Needs::Readable).await;
+    }
     let recorded = lookup::recorded_name(call, &plan.view, node);
-    let has_service = service_id.is_some() && !lookup::keys_on(call, node, service_id.as_deref()).is_empty();
+    let has_service =
+        service_id.is_some() && !lookup::keys_on(call, &plan.view, node, service_id.as_deref()).is_empty();
     let node = if has_service { node } else { &recorded };
     // This comes first, so that the response does not reveal whether the node exists.
-    if service_id.is_none() && *node != call.agent && !may_read_node(call, &plan.view, node) {
-        call.authorize(&attributes::node_key(node)?).await?;
+    if service_id.is_none() {
+        authorize_node(&plan, node).await?;
     }
     if let (None, Some(id)) = (service_id, check_id) {
         let found = lookup::to_change(call, &plan.view, &lookup::check_on(call, &plan.view, node, id)).await?;
@@ -181,7 +211,7 @@ async fn plan_deregistration<'a>(mut plan: Plan<'a>, deregistration: &Deregistra
         checks::remove(&mut plan, &found, id).await?;
         return Ok(plan);
     }
-    let mut keys = lookup::keys_on(call, node, service_id.as_deref());
+    let mut keys = lookup::keys_on(call, &plan.view, node, service_id.as_deref());
     lookup::ensure_in_view(&plan.view, &keys)?;
     if service_id.is_none() {
         plan.require_none_added(|set| set.node = Some(names::encode(node, false)));

@@ -14,7 +14,7 @@ use super::{
     plan::{Plan, execute},
 };
 use crate::{
-    call::Call,
+    call::{Call, Needs},
     lookup,
     mapping::checks::{NODE_MAINTENANCE, SERVICE_MAINTENANCE},
     refusal::Refusal,
@@ -55,7 +55,10 @@ async fn plan_node<'a>(mut plan: Plan<'a>, node: &str, reason: Option<String>) -
     let key = attributes::node_key(node)?;
     let mut record = plan.edit_or_create(&key, &ServiceId::new(node, "")).await?;
     plan.require_none_added(|set| set.node = Some(names::encode(node, false)));
-    let services: Vec<_> = plan.view.changeable(&lookup::keys_on(plan.call, node, None)).collect();
+    let services: Vec<_> = plan
+        .view
+        .changeable(&lookup::keys_on(plan.call, &plan.view, node, None))
+        .collect();
     for instance in services.iter().filter(|instance| Attributes::of(instance).is_some()) {
         let attributes = current(instance);
         let has_changed = attributes.is_in_node_maintenance != is_in_node_maintenance;
@@ -79,7 +82,8 @@ async fn plan_node<'a>(mut plan: Plan<'a>, node: &str, reason: Option<String>) -
 /// Ends the maintenance that a check on a node stands for. Other ids have no effect.
 pub(super) async fn remove_check<'a>(mut plan: Plan<'a>, node: &str, check_id: &str) -> Result<Plan<'a>, Refusal> {
     if check_id == NODE_MAINTENANCE {
-        let mut disabled = lookup::keys_on(plan.call, node, None);
+        plan.call.wait_for_index(&plan.view, Needs::All).await;
+        let mut disabled = lookup::keys_on(plan.call, &plan.view, node, None);
         disabled.retain(|key| {
             plan.view
                 .0
@@ -95,7 +99,12 @@ pub(super) async fn remove_check<'a>(mut plan: Plan<'a>, node: &str, check_id: &
         }
     }
     if let Some(id) = check_id.strip_prefix(SERVICE_MAINTENANCE) {
-        let found = lookup::to_change(plan.call, &plan.view, &lookup::keys_on(plan.call, node, Some(id))).await?;
+        let found = lookup::to_change(
+            plan.call,
+            &plan.view,
+            &lookup::keys_on(plan.call, &plan.view, node, Some(id)),
+        )
+        .await?;
         if let Some(instance) = lookup::single(found)? {
             apply(
                 &mut plan,

@@ -79,7 +79,7 @@ pub(super) async fn put(
     // The id may have belonged to a service with another name. One of others is no conflict.
     let mut replaced: Vec<_> = plan
         .view
-        .changeable(&lookup::keys_on(plan.call, node, Some(&service.id)))
+        .changeable(&lookup::keys_on(plan.call, &plan.view, node, Some(&service.id)))
         .collect();
     replaced.retain(|instance| *instance.key() != key && Attributes::of(instance).is_some());
     let mut before = plan.view.0.instance(&key);

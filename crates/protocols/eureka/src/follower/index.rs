@@ -3,13 +3,13 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use quorate_model::{Clock, InstanceChange, NamespaceName, ReadableServices, Resync, Revision, ServiceKey, WatchScope};
-use quorate_registry::{CatalogChange, ChangeBatch, IndexedServices, ReadableCatalog, ServiceChanges};
-use tokio::task::{coop::consume_budget, yield_now};
+use quorate_registry::{CatalogChange, ChangeBatch, IndexedServices, ReadableCatalog, ServiceChanges, Turn};
+use tokio::task::coop::consume_budget;
 
 use crate::{
     catalog::{Catalog, Name},
     history::{Gaps, RETENTION},
-    outdated::Outdated,
+    outdated::{Outdated, Waiting},
 };
 
 /// Changes and requests get their next turn when outdated services with so many instances have been compared: about 4 ms.
@@ -29,6 +29,8 @@ pub(super) struct Index {
     outdated: Outdated,
     /// The services that were compared since the last pull, with the revision whose changes they contain already.
     compared_at: HashMap<ServiceKey, Revision>,
+    /// Whether the last pull has needed a pass over all services.
+    has_passed_all: bool,
 }
 
 impl Index {
@@ -39,6 +41,7 @@ impl Index {
             indexed: IndexedServices::default(),
             outdated: Outdated::default(),
             compared_at: HashMap::new(),
+            has_passed_all: false,
         }
     }
 
@@ -46,22 +49,23 @@ impl Index {
         &self.catalog
     }
 
-    pub(super) fn outdated(&self) -> &Outdated {
-        &self.outdated
+    pub(super) fn outdated(&mut self) -> &mut Outdated {
+        &mut self.outdated
     }
 
     /// `pulled` has to contain all changes up to the last compared state, and `state` all of `pulled`.
     pub(super) async fn apply_pulled(&mut self, pulled: CatalogChange, state: &ReadableCatalog) {
+        self.has_passed_all = false;
         match pulled {
-            CatalogChange::Replaced => self.replace(state).await,
+            CatalogChange::Replaced => self.replace(state),
             CatalogChange::Batches(batches) => {
                 let (applied, mut has_wide_change) = (self.catalog.revision, false);
                 for batch in batches.iter().filter(|batch| batch.revision > applied) {
-                    has_wide_change |= self.add_unlisted(batch).await;
+                    has_wide_change |= self.add_unlisted(batch);
                     self.apply_batch(batch).await;
                 }
                 if has_wide_change {
-                    self.add_differences(state, false).await;
+                    self.add_differences(state, false);
                 }
             }
         }
@@ -71,7 +75,7 @@ impl Index {
     }
 
     /// Marks the services with unlisted changes as outdated. Returns whether there are wider scopes with such changes.
-    async fn add_unlisted(&mut self, batch: &ChangeBatch) -> bool {
+    fn add_unlisted(&mut self, batch: &ChangeBatch) -> bool {
         let (mut services, mut has_wide_change) = (Vec::new(), false);
         for scope in &batch.unlisted {
             let Resync::Scope(WatchScope::Service(key)) = scope else {
@@ -79,14 +83,13 @@ impl Index {
                 continue;
             };
             // One comparison covers several entries, between which an instance may have come and gone.
-            if self.is_compared(key, batch.revision) || self.outdated.contains(key) {
+            if self.is_compared(key, batch.revision) {
                 self.record_loss(key);
             } else {
-                services.push((key.clone(), 0));
+                services.push(key.clone());
             }
-            consume_budget().await;
         }
-        self.add_outdated(services, false).await;
+        self.outdated.add_unlisted(services);
         has_wide_change
     }
 
@@ -108,16 +111,11 @@ impl Index {
                 continue;
             }
             if changes.is_of_whole_service() {
-                let len = self.catalog.services.get(changes.service()).copied();
-                let service = (changes.service().clone(), len.unwrap_or(0).max(changes.all().count()));
-                self.outdated.add([service].into(), false);
+                self.outdated.add(vec![changes.service().clone()], false);
             }
-            let is_outdated = self.outdated.contains(changes.service());
             for change in changes.single() {
-                if !is_outdated {
+                if !self.outdated.defer(changes.service(), change) {
                     apply(&mut self.catalog, change, self.clock.now());
-                } else if !self.outdated.defer(changes.service(), change) {
-                    self.record_loss(changes.service());
                 }
                 consume_budget().await;
             }
@@ -144,8 +142,8 @@ impl Index {
     }
 
     /// Continues with a state whose individual changes are not available, such as a snapshot.
-    async fn replace(&mut self, state: &ReadableCatalog) {
-        self.add_differences(state, self.catalog.services.is_empty()).await;
+    fn replace(&mut self, state: &ReadableCatalog) {
+        self.add_differences(state, self.catalog.services.is_empty());
         if self.catalog.revision != state.revision() && state.revision().get() > FORMATION_REVISION_MAX {
             let now = Some(self.clock.now());
             self.catalog.history.gaps.record_everywhere(Gaps {
@@ -160,33 +158,35 @@ impl Index {
     }
 
     /// Marks the services that may differ from a state as outdated.
-    async fn add_differences(&mut self, state: &ReadableCatalog, is_first_state: bool) {
+    fn add_differences(&mut self, state: &ReadableCatalog, is_first_state: bool) {
         let differences = self.indexed.differences(state, &NamespaceName::default());
-        self.add_outdated(differences, is_first_state).await;
+        self.outdated.add(differences, is_first_state);
+        self.has_passed_all = true;
     }
 
-    /// Takes the services with their numbers of instances in the state, or with 0.
-    async fn add_outdated(&mut self, services: Vec<(ServiceKey, usize)>, is_first_state: bool) {
-        for (number, services) in services.chunks(COMPARED_PER_TURN).enumerate() {
-            if number > 0 {
-                yield_now().await;
-            }
-            let known_len = |key| self.catalog.services.get(key).copied().unwrap_or(0);
-            let services = services
-                .iter()
-                .map(|(key, len)| (key.clone(), known_len(key).max(*len)));
-            self.outdated.add(services.collect(), is_first_state);
-        }
-    }
-
-    /// Compares the next outdated services. The state may contain changes that have not been pulled yet.
-    pub(super) async fn compare_outdated(&mut self, state: &ReadableCatalog) {
-        let mut compared = 0;
+    /// Compares the next outdated services, and returns the requests that need no further comparison. The state may
+    /// contain changes that have not been pulled yet.
+    pub(super) async fn compare_outdated(&mut self, state: &ReadableCatalog) -> Vec<Waiting> {
+        let (mut compared, mut ready) = (0, Vec::new());
         // Each turn can begin with a pass over all services, which must not take most of the time.
-        let compared_max = COMPARED_PER_TURN.max(self.catalog.services.len() / SERVICES_PER_COMPARED);
-        while compared < compared_max
-            && let Some((key, service)) = self.outdated.pop()
+        let passed = if self.has_passed_all {
+            self.catalog.services.len()
+        } else {
+            0
+        };
+        while compared < COMPARED_PER_TURN.max(passed / SERVICES_PER_COMPARED)
+            && let Some(turn) = self.outdated.next_turn(state)
         {
+            let (key, service) = match turn {
+                Turn::Compare(key, service) => (key, service),
+                Turn::Respond(request) => {
+                    ready.push(request);
+                    continue;
+                }
+            };
+            if service.has_loss {
+                self.record_loss(&key);
+            }
             for change in &service.deferred {
                 apply(&mut self.catalog, change, self.clock.now());
                 consume_budget().await;
@@ -194,6 +194,7 @@ impl Index {
             compared += self.compare(state, &key, service.is_first_state).await.max(1);
             self.compared_at.insert(key, state.revision());
         }
+        ready
     }
 
     /// Applies the differences of a service as changes, and returns the number of examined instances.

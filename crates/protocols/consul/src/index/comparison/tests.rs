@@ -1,0 +1,176 @@
+//! Gaps and comparisons that are ahead of the pulled changes, with a real state machine.
+
+#[expect(dead_code, reason = "the tests of the state machine use the other samples")]
+#[path = "../../../../../core/state/tests/it/samples.rs"]
+mod samples;
+
+use std::collections::VecDeque;
+
+use proptest::{collection::vec, prelude::*};
+use quorate_model::{Endpoint, InstanceKey, ReadableServices, Resync, Revision, WatchScope};
+use quorate_registry::{CatalogChange, ChangeBatch, NeededServices};
+use quorate_state::{Command, Mutation, State};
+use tokio::sync::{oneshot, watch};
+
+use self::samples::{Node, deregister, key, parts, position, register, spec};
+use super::*;
+
+const NODES: [&str; 2] = ["10.0.0.1", "10.0.0.2"];
+
+/// A state, an index, and the entries that the index has not pulled yet.
+struct Member {
+    state: State,
+    queue: VecDeque<ChangeBatch>,
+    entries: Entries,
+}
+
+#[derive(Debug, Clone)]
+enum Step {
+    /// Registers an instance on a node, or removes it.
+    Write(String, String, Option<usize>, bool),
+    Pull,
+    Replace,
+    Compare,
+}
+
+impl Member {
+    fn new() -> Self {
+        let (state, queue, entries) = (Node::bootstrapped().state, VecDeque::new(), Entries::default());
+        Self { state, queue, entries }
+    }
+
+    fn catalog(&self) -> ReadableCatalog {
+        ReadableCatalog::of_state(self.state.clone())
+    }
+
+    fn write(&mut self, service: &str, id: &str, node: Option<usize>, is_listed: bool) {
+        let mut command = node.map_or_else(
+            || deregister(id, None),
+            |node| {
+                let mut parts = parts(80);
+                let (address, first) = (NODES[node].parse().unwrap(), parts.endpoints.as_slice()[0].clone());
+                parts.endpoints = Endpoint { address, ..first }.into();
+                register(id, spec(parts))
+            },
+        );
+        if let Command::Mutate(Mutation::Register { key, .. } | Mutation::Deregister { key, .. }) = &mut command {
+            key.service = service.parse().unwrap();
+        }
+        let at = position(self.state.applied().get() + 1);
+        let (_, changes, _) = self.state.apply_with_changes(at, &command.encode().unwrap()).unwrap();
+        let mut batch = ChangeBatch::of_changes(self.state.revision(), changes);
+        if !is_listed {
+            batch.items.clear();
+            batch.unlisted = vec![Resync::Scope(WatchScope::Service(service_key(service)))];
+        }
+        self.queue.push_back(batch);
+    }
+
+    fn pull(&mut self, count: usize) {
+        let (batches, state) = (
+            self.queue.drain(..count.min(self.queue.len())).collect(),
+            self.catalog(),
+        );
+        (self.entries).apply_pulled(CatalogChange::Batches(batches), || state, Duration::ZERO);
+    }
+
+    fn replace(&mut self) {
+        let state = self.catalog();
+        self.queue.clear();
+        self.entries.pulled_at = state.revision();
+        (self.entries).apply_pulled(CatalogChange::Replaced, || state, Duration::ZERO);
+    }
+
+    fn compare(&mut self) {
+        let state = self.catalog();
+        self.entries.compare_outdated(&state, Duration::ZERO);
+    }
+
+    fn query(&mut self, topic: &Topic) -> Option<watch::Receiver<Revision>> {
+        self.entries.topics.subscribe(topic, self.entries.pulled_at, false)
+    }
+
+    fn rows(&self) -> [Vec<InstanceKey>; 2] {
+        NODES.map(|node| self.entries.nodes.get(node, None).cloned().collect())
+    }
+
+    fn has_row(&self, service: &str) -> bool {
+        self.rows().concat().iter().any(|key| key.service.as_str() == service)
+    }
+}
+
+fn service_key(name: &str) -> ServiceKey {
+    let service = name.parse().unwrap();
+    InstanceKey { service, ..key("a") }.service_key()
+}
+
+fn steps() -> impl Strategy<Value = Vec<Step>> {
+    let write = ("[abc]", "[xy]", proptest::option::of(0..NODES.len()), any::<bool>());
+    let step = prop_oneof![
+        8 => write.prop_map(|(service, id, node, is_listed)| Step::Write(service, id, node, is_listed)),
+        8 => Just(Step::Pull),
+        1 => Just(Step::Replace),
+        4 => Just(Step::Compare),
+    ];
+    vec(step, 0..40)
+}
+
+#[test]
+fn changes_requests_and_queries_of_other_services_continue_during_a_long_comparison() {
+    let mut member = Member::new();
+    let queries = ["b", "z"].map(|name| member.query(&Topic::health(name)).unwrap());
+    for service in (0..STEP_LEN).map(|it| format!("a{it}")).chain(["z".to_owned()]) {
+        member.write(&service, "1", Some(0), false);
+    }
+    member.pull(usize::MAX);
+    assert_eq!(queries.each_ref().map(|it| it.has_changed().unwrap()), [false, true]);
+
+    member.write("b", "1", Some(0), true);
+    member.pull(1);
+    assert!(queries[0].has_changed().unwrap() && member.has_row("b"));
+
+    let state = member.catalog();
+    let mut requests = ["b", "z", "*"].map(|pattern| {
+        let among = ReadableServices::matching([format!("default/{pattern}").parse().unwrap()]);
+        let (sender, receiver) = oneshot::channel();
+        let returned = (member.entries.outdated).wait(NeededServices::all_of(among), sender, &state);
+        returned.is_none().then_some(receiver)
+    });
+    member.compare();
+    let released = requests.each_mut().map(|it| Some(it.as_mut()?.try_recv().is_ok()));
+    assert_eq!(released, [None, Some(true), Some(false)]);
+    assert!(member.has_row("z") && member.entries.has_outdated_services());
+}
+
+proptest! {
+    #[test]
+    fn index_reaches_the_state_and_wakes_the_queries_of_each_changed_service(steps in steps()) {
+        let (mut member, mut queries) = (Member::new(), Vec::new());
+        let mut history = vec![member.catalog()];
+        member.replace();
+        for step in steps {
+            match step {
+                Step::Write(service, id, node, is_listed) => member.write(&service, &id, node, is_listed),
+                Step::Pull => member.pull(1),
+                Step::Replace => member.replace(),
+                Step::Compare => member.compare(),
+            }
+            history.push(member.catalog());
+            // A client that has just read the pulled revision.
+            let known = history.iter().rfind(|it| it.revision() <= member.entries.pulled_at).unwrap();
+            for name in ["a", "b", "c"] {
+                let query = member.query(&Topic::health(name));
+                queries.extend(query.map(|it| (name, known.instances(&service_key(name)), it)));
+            }
+        }
+        member.pull(usize::MAX);
+        member.compare();
+        for (name, known, query) in queries {
+            prop_assert!(query.has_changed().unwrap() || known == member.catalog().instances(&service_key(name)));
+        }
+        let mut fresh = Member { state: member.state.clone(), ..Member::new() };
+        fresh.replace();
+        fresh.compare();
+        prop_assert_eq!(member.rows(), fresh.rows());
+    }
+}
