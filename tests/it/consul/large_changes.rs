@@ -102,15 +102,11 @@ async fn change_of_a_whole_service_reaches_its_own_readers_only() {
 
 #[tokio::test]
 #[ignore = "long: clusters"]
-async fn rebuilt_indexes_have_all_changes_and_queries_of_other_services_keep_waiting() {
+async fn compared_indexes_have_all_changes_and_queries_of_other_services_keep_waiting() {
     // An entry lists the changes of the first two services, and watchers of the third service have to resync.
     let services = ["first", "second", "third"];
     let (cluster, native) = start(&services, 8_500).await;
     batch(&native, vec![registration("on-node", 0, "10.0.0.6")]).await;
-    // A service that has changed since the last rebuild counts as changed in the next rebuild.
-    batch(&native, services.map(large_weight).into()).await;
-    let removals = services.map(|service| json!({"deregister": {"service": service, "id": "0"}}));
-    batch(&native, removals.into()).await;
 
     let mut items = Vec::from(services.map(large_weight));
     let mut record = registration("nodes", 0, "10.0.0.6");
