@@ -109,7 +109,8 @@ impl Follower {
         if queue.is_replaced || (batch.items.is_empty() && batch.unlisted.is_empty()) {
             return;
         }
-        if !queue.backlog.admits_changes(entry.len(), self.len_max) {
+        let changes_len = entry.len() - entry.resets.len();
+        if !queue.backlog.admits_changes(changes_len, self.len_max) {
             let items = mem::take(&mut batch.items);
             batch
                 .unlisted

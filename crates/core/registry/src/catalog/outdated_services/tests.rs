@@ -1,3 +1,5 @@
+//! The order of comparisons and responses.
+
 #[expect(dead_code, reason = "the tests of the state machine use the other samples")]
 #[path = "../../../../state/tests/it/samples.rs"]
 mod samples;
