@@ -35,6 +35,8 @@ pub(crate) struct EntryChanges {
     pub(crate) resets: Resets,
     changes: usize,
     len: usize,
+    /// Whether the entry can still shrink, and has to do so before it displaces small entries.
+    is_large: bool,
 }
 
 /// The latest log entries with changes, limited by the number and size of their changes.
@@ -90,6 +92,7 @@ impl EntryChanges {
             resets,
             changes: count,
             len,
+            is_large: len > SMALL_ENTRY_LEN_MAX,
         }
     }
 
@@ -103,22 +106,18 @@ impl EntryChanges {
         self.len
     }
 
-    fn is_large(&self) -> bool {
-        self.len - self.resets.len() > SMALL_ENTRY_LEN_MAX
-    }
-
     /// The same with the names of the services in place of their changes.
     fn unlisted(&self) -> Self {
         let services = self.services.iter().map(|(key, _)| WatchScope::Service(key.clone()));
-        let scopes: Vec<_> = services.map(Resync::Scope).chain(self.resets.scopes()).collect();
-        let changes = self.guards.len() + scopes.len().min(resets::COMPARED_MAX);
-        let resets = Resets::new(scopes);
+        let resets = Resets::new(services.map(Resync::Scope).chain(self.resets.scopes()).collect()).abridged();
+        let changes = self.guards.len() + resets.scopes().take(resets::COMPARED_MAX).count();
         Self {
             services: Vec::new(),
             guards: self.guards.clone(),
             len: ENTRY_OVERHEAD_LEN + resets.len(),
             resets,
             changes,
+            is_large: false,
             ..*self
         }
     }
@@ -172,7 +171,7 @@ impl Ring {
         if entry.is_cross_service() {
             self.cross_service.push_back(entry.revision);
         }
-        if entry.is_large() {
+        if entry.is_large {
             self.large.push_back((entry.revision, batches_len));
             self.large_batches_len += batches_len;
             self.large_changes += entry.changes;
@@ -303,7 +302,7 @@ impl Ring {
         if entry.is_cross_service() {
             self.cross_service.pop_front();
         }
-        if entry.is_large()
+        if entry.is_large
             && let Some((_, batches_len)) = self.large.pop_front()
         {
             self.large_batches_len -= batches_len;

@@ -98,6 +98,34 @@ fn entries_beyond_the_history_displace_no_small_entry_of_another_service() {
     });
 }
 
+#[test]
+fn entries_with_very_many_names_displace_no_small_entry_of_another_service() {
+    let mut hub = TestHub::new(Limits {
+        ring_bytes_max: 300_000,
+        ..Limits::default()
+    });
+    hub.put("api", "a");
+    let services = (0..5_000).map(|number| key(&format!("web-{number}"), "a").service_key());
+    let anew: Vec<_> = services.map(WatchScope::Service).map(Resync::Scope).collect();
+    for _ in 0..10 {
+        hub.revision += 1;
+        hub.feed(Changes {
+            anew: anew.clone(),
+            ..Changes::default()
+        });
+        hub.process();
+    }
+    assert!(hub.inner.status().kept_bytes <= 300_000);
+    let resets = ["api", "web-7"].map(|service| {
+        let session = hub.open_session(1);
+        session
+            .subscribe(subscription(1), &one_service(service), from(0))
+            .unwrap();
+        hub.receive(&session, &mut Cache::default()).len()
+    });
+    assert_eq!(resets, [0, 1]);
+}
+
 fn displaces_no_small_entry(limits: Limits) {
     let mut hub = TestHub::new(limits);
     let own_namespace = VisibleTarget {
