@@ -43,22 +43,18 @@ pub enum Turn<S, R> {
     Respond(oneshot::Sender<R>),
 }
 
-/// The services that a request has not passed yet. It passes each service once, so further changes cannot starve it.
+/// The services that a request has not passed yet. It passes each service once for each pattern, so further changes
+/// cannot starve it.
 #[derive(Debug)]
 enum Progress {
-    From(Bound<ServiceKey>, ReadableServices),
+    /// One selection for each pattern, and the position in the last selection. A token can have hundreds of patterns.
+    From(Bound<ServiceKey>, Vec<ReadableServices>),
     Keys(Vec<ServiceKey>),
 }
 
 // === impl NeededServices ===
 
 impl NeededServices {
-    /// For a request that needs no service.
-    pub const NONE: Self = Self {
-        among: ReadableServices::All,
-        named: Some(Vec::new()),
-    };
-
     /// All of these services.
     pub const fn all_of(among: ReadableServices) -> Self {
         Self { among, named: None }
@@ -115,7 +111,7 @@ impl<S, R> OutdatedServices<S, R> {
         state: &ReadableCatalog,
     ) -> Option<oneshot::Sender<R>> {
         let mut progress = match needed.named {
-            None => Progress::From(Bound::Unbounded, needed.among),
+            None => Progress::From(Bound::Unbounded, by_pattern(needed.among)),
             Some(named) => {
                 let spellings = named.iter().flat_map(|key| self.spellings(key));
                 Progress::Keys(spellings.filter(|key| needed.among.contains(key)).cloned().collect())
@@ -165,6 +161,14 @@ impl<S, R> OutdatedServices<S, R> {
     }
 }
 
+fn by_pattern(services: ReadableServices) -> Vec<ReadableServices> {
+    let ReadableServices::Matching(patterns) = &services else {
+        return vec![services];
+    };
+    let patterns = patterns.iter().rev().cloned();
+    patterns.map(|pattern| ReadableServices::matching([pattern])).collect()
+}
+
 fn cost(state: &ReadableCatalog, key: &ServiceKey) -> u64 {
     state.state.service(key).map_or(1, |it| it.instances().len() as u64)
 }
@@ -175,17 +179,17 @@ impl Progress {
     /// The next outdated service. The cost does not depend on the services of other callers.
     fn peek<S>(&mut self, outdated: &BTreeMap<ServiceKey, S>) -> Option<ServiceKey> {
         match self {
-            Self::From(from, among) => {
+            Self::From(from, selections) => loop {
                 let next = |bound| {
                     let bound = if bound == Bound::Unbounded { from.clone() } else { bound };
                     Some(outdated.range((bound, Bound::Unbounded)).next()?.0.clone())
                 };
-                let found = among.select(next).next();
-                if found.is_none() {
-                    *self = Self::Keys(Vec::new());
+                if let Some(found) = selections.last()?.select(next).next() {
+                    return Some(found);
                 }
-                found
-            }
+                selections.pop();
+                *from = Bound::Unbounded;
+            },
             Self::Keys(keys) => {
                 while keys.pop_if(|key| !outdated.contains_key(key)).is_some() {}
                 keys.last().cloned()

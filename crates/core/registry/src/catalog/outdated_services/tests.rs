@@ -32,9 +32,10 @@ impl Queue {
     }
 
     /// `None` if the request does not have to wait.
-    fn wait(&mut self, pattern: &str, name: Option<&str>) -> Option<oneshot::Receiver<()>> {
+    fn wait(&mut self, patterns: &str, name: Option<&str>) -> Option<oneshot::Receiver<()>> {
+        let patterns = patterns.split(' ').map(|it| format!("default/{it}").parse().unwrap());
         let needed = NeededServices {
-            among: ReadableServices::matching([format!("default/{pattern}").parse().unwrap()]),
+            among: ReadableServices::matching(patterns),
             named: name.map(|name| vec![key(name)]),
         };
         let (sender, receiver) = oneshot::channel();
@@ -67,6 +68,7 @@ fn request_waits_only_for_its_services_and_these_come_first() {
         ("*", Some("B1"), Some("b1 B1 respond a b2 c")),
         ("b*", Some("B1"), Some("b1 respond B1 a b2 c")),
         ("*", None, Some("B1 a b1 b2 c respond")),
+        ("a ab b* b2 c", None, Some("a b1 b2 c respond B1")),
         ("d*", None, None),
         ("*", Some("b"), None),
         ("a", Some("c"), None),
