@@ -2,10 +2,16 @@
 
 mod leader_requests;
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
 
 use quorate_model::Clock;
-use tokio::{sync::watch, time::timeout};
+use tokio::{
+    sync::{mpsc, oneshot, watch},
+    time::timeout,
+};
 
 pub(crate) use leader_requests::LeaderRequests;
 
@@ -16,12 +22,17 @@ const UNCONFIRMED_MAX: Duration = Duration::from_secs(5);
 /// Readiness is updated after this time even without a measurement: a blocked raft runtime measures nothing.
 const UNMEASURED_MAX: Duration = Duration::from_secs(1);
 
+/// The longest time for which indexes delay the readiness. The Consul API needs about 2 s for 400,000 services.
+const PREPARATION_MAX: Duration = Duration::from_secs(10);
+
 /// The readiness of this member. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Readiness {
     ready: watch::Sender<bool>,
     /// The time at which the member was up to date, according to the last measurement.
     fresh_as_of: watch::Sender<Option<Duration>>,
+    /// One sender for each index that has to catch up before the member becomes ready.
+    indexes: Arc<Mutex<Vec<mpsc::Sender<oneshot::Sender<()>>>>>,
 }
 
 // === impl Readiness ===
@@ -33,6 +44,12 @@ impl Readiness {
 
     pub(crate) fn subscribe(&self) -> watch::Receiver<bool> {
         self.ready.subscribe()
+    }
+
+    pub(crate) fn preparations(&self) -> mpsc::Receiver<oneshot::Sender<()>> {
+        let (sender, receiver) = mpsc::channel(1);
+        self.indexes.lock().unwrap_or_else(PoisonError::into_inner).push(sender);
+        receiver
     }
 
     /// Records the result of a measurement: the last time at which this member was up to date.
@@ -47,14 +64,27 @@ impl Readiness {
         loop {
             // After a timeout, the last measurement is only older.
             let _ = timeout(UNMEASURED_MAX, measured.changed()).await;
-            let fresh_as_of = *measured.borrow_and_update();
+            let mut fresh_as_of = *measured.borrow_and_update();
+            if !self.is_ready() && is_fresh(fresh_as_of, clock.now()) {
+                let _ = timeout(PREPARATION_MAX, self.prepare_indexes()).await;
+                fresh_as_of = *measured.borrow_and_update();
+            }
             self.update(fresh_as_of, clock.now());
+        }
+    }
+
+    async fn prepare_indexes(&self) {
+        let indexes = self.indexes.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        for index in indexes {
+            let (preparation, ended) = oneshot::channel();
+            drop(index.send(preparation).await);
+            let _is_dropped = ended.await;
         }
     }
 
     /// Updates the readiness from the last time at which this member was up to date.
     fn update(&self, fresh_as_of: Option<Duration>, now: Duration) {
-        let ready = fresh_as_of.is_some_and(|as_of| now.saturating_sub(as_of) <= UNCONFIRMED_MAX);
+        let ready = is_fresh(fresh_as_of, now);
         let changed = self
             .ready
             .send_if_modified(|before| std::mem::replace(before, ready) != ready);
@@ -69,9 +99,16 @@ impl Readiness {
     }
 }
 
+fn is_fresh(fresh_as_of: Option<Duration>, now: Duration) -> bool {
+    fresh_as_of.is_some_and(|as_of| now.saturating_sub(as_of) <= UNCONFIRMED_MAX)
+}
+
 #[cfg(test)]
 mod tests {
+    use tokio::time::sleep;
+
     use super::*;
+    use crate::testing::TokioClock;
 
     const T0: Duration = Duration::from_secs(100);
 
@@ -91,6 +128,29 @@ mod tests {
         assert!(readiness.is_ready());
         readiness.update(Some(T0), T0 + UNCONFIRMED_MAX + Duration::from_millis(1));
         assert!(!readiness.is_ready());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn member_becomes_ready_when_its_index_has_caught_up_or_has_taken_too_long() {
+        for has_caught_up in [true, false] {
+            let (readiness, clock) = (Readiness::default(), Arc::new(TokioClock::default()));
+            let mut preparations = readiness.preparations();
+            tokio::spawn(readiness.clone().run(clock.clone()));
+            let measure_for = async |time: Duration| {
+                sleep(time).await;
+                readiness.record_measurement(Some(clock.now()));
+            };
+            measure_for(Duration::ZERO).await;
+            let preparation = preparations.recv().await;
+            measure_for(PREPARATION_MAX * 9 / 10).await;
+            assert!(!readiness.is_ready());
+
+            let _unfinished = preparation.filter(|_| !has_caught_up);
+            measure_for(PREPARATION_MAX / 20).await;
+            assert_eq!(readiness.is_ready(), has_caught_up);
+            measure_for(PREPARATION_MAX / 10).await;
+            assert!(readiness.is_ready());
+        }
     }
 
     #[tokio::test]

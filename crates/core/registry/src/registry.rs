@@ -10,7 +10,7 @@ use quorate_model::{Clock, Counters, ErasedArc};
 use quorate_timeline::Store;
 use quorate_watch::Hub;
 use rand::rngs::StdRng;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use crate::{
     AdminToken, AuditLog, CallerLimit, ConnectionSecurity, Error, LimitReports, Limits, ProbeConfig, ProcessUsage,
@@ -209,6 +209,11 @@ impl Registry {
     /// Whether this member is ready: a quorum confirms its leader, and it has caught up.
     pub fn readiness(&self) -> watch::Receiver<bool> {
         self.shared.readiness.subscribe()
+    }
+
+    /// Receives a sender each time this member is about to become ready. An index drops the sender when it has caught up.
+    pub fn preparations(&self) -> mpsc::Receiver<oneshot::Sender<()>> {
+        self.shared.readiness.preparations()
     }
 
     /// The handler for requests of other members about probes, for the peer listener.

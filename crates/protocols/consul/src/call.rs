@@ -66,7 +66,7 @@ pub(crate) struct Call {
 /// The state of the member for a read.
 #[derive(Debug)]
 pub(crate) struct Read {
-    /// The index contains this state.
+    /// The index contains the needed services of this state.
     pub(crate) view: View,
     pub(crate) header: Header,
 }
@@ -147,15 +147,18 @@ impl Call {
 
     /// Waits until the index has the needed services of a view.
     pub(crate) async fn wait_for_index(&self, View(catalog, _): &View, needs: Needs<'_>) {
-        let needed = || match needs {
-            Needs::Nothing => NeededServices::NONE,
-            Needs::Service(name) => NeededServices {
-                among: catalog.readable().clone(),
-                named: Some(Vec::from_iter(service_key(name))),
+        let among = match needs {
+            Needs::Nothing => return,
+            Needs::Service(_) | Needs::Readable => |catalog: &ReadableCatalog| catalog.readable().clone(),
+            Needs::Changeable => ReadableCatalog::registrable,
+            Needs::All => |_: &ReadableCatalog| ReadableServices::All,
+        };
+        let needed = || NeededServices {
+            among: among(catalog),
+            named: match needs {
+                Needs::Service(name) => Some(Vec::from_iter(service_key(name))),
+                Needs::Nothing | Needs::Changeable | Needs::Readable | Needs::All => None,
             },
-            Needs::Changeable => NeededServices::all_of(catalog.registrable()),
-            Needs::Readable => NeededServices::all_of(catalog.readable().clone()),
-            Needs::All => NeededServices::all_of(ReadableServices::All),
         };
         self.shared.index.catch_up(catalog, needed).await;
     }

@@ -22,12 +22,18 @@ use quorate_consul_mapping::{
     attributes::{self, Attributes, NODES, SERVICES, ServiceId},
     names,
 };
-use quorate_model::{Clock, InstanceKey, OriginName, ResolvedInstance, Resync, Revision, ServiceKey, WatchScope};
+use quorate_model::{
+    Clock, InstanceKey, OriginName, ReadableServices, ResolvedInstance, Resync, Revision, ServiceKey, WatchScope,
+};
 use quorate_registry::{
     CatalogChange, CatalogFollower, ChangeBatch, IndexedServices, NeededServices, OutdatedServices, ReadableCatalog,
     Registry, ServiceChanges,
 };
-use tokio::{sync::oneshot, task::yield_now, time::sleep};
+use tokio::{
+    sync::{mpsc, oneshot},
+    task::yield_now,
+    time::sleep,
+};
 
 use super::mapping::{checks, view::is_listed};
 use changes::Changes;
@@ -84,6 +90,8 @@ pub(crate) struct Entries {
     outdated: OutdatedServices<(), ()>,
     /// The entries contain all changes up to this revision, except for those of outdated services.
     pulled_at: Revision,
+    /// The revision of the last comparison that was ahead of the pulled changes.
+    compared_at: Revision,
 }
 
 /// Releases the topic of a blocking query, also if its client disconnects.
@@ -114,6 +122,14 @@ impl Index {
             } else {
                 yield_now().await;
             }
+        }
+    }
+
+    /// Catches up before the member becomes ready: a TTL can expire while its report waits for the row of its check.
+    pub(crate) async fn prepare(&self, mut preparations: mpsc::Receiver<oneshot::Sender<()>>) {
+        while let Some(_preparation) = preparations.recv().await {
+            let all = || NeededServices::all_of(ReadableServices::All);
+            self.catch_up(&self.follower.catalog(), all).await;
         }
     }
 
@@ -318,9 +334,14 @@ impl Entries {
         self.replace(before, after, revision, now);
         let mut changed = vec![Topic::All];
         changed.extend(is_registration.then_some(Topic::Registrations));
+        // During a comparison, the rows do not tell which services a node had at this revision.
+        let knows_services = !self.has_outdated_services() && revision > self.compared_at;
         for (key, had_services, node) in nodes {
             self.changes.record(revision, key, &node);
             let is_record = key.namespace == *NODES;
+            if is_record && !knows_services {
+                self.topics.record_unawaited(revision);
+            }
             let affected = if is_record {
                 self.nodes.get(&node, None).collect()
             } else {
@@ -330,7 +351,7 @@ impl Entries {
                 changed.push(Topic::health(&name));
                 changed.extend(is_registration.then(|| Topic::service(&name)));
             }
-            if (is_record && is_registration) || had_services != self.has_services(&node) {
+            if (is_registration && (is_record || !knows_services)) || had_services != self.has_services(&node) {
                 changed.push(Topic::Nodes);
             }
             changed.push(Topic::node(&node));

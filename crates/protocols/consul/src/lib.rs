@@ -88,6 +88,10 @@ pub fn router(parts: Parts) -> Router {
     tasks.spawn("consul-index", TaskPolicy::Essential, async move {
         following.index.follow().await;
     });
+    let (preparing, preparations) = (Arc::clone(&shared), registry.preparations());
+    tasks.spawn("consul-preparation", TaskPolicy::Essential, async move {
+        preparing.index.prepare(preparations).await;
+    });
     tasks.spawn("consul-expiry", TaskPolicy::Essential, async move {
         expiry::run(&expiring, &registry).await;
     });

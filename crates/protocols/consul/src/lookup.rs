@@ -13,7 +13,7 @@ use quorate_consul_mapping::{
 use quorate_model::{Address, InstanceKey, Port, ResolvedInstance};
 
 use crate::{
-    call::Call,
+    call::{Call, Needs},
     index::{Entries, Table},
     mapping::{checks, view::View},
     refusal::Refusal,
@@ -52,22 +52,40 @@ pub(crate) fn service(call: &Call, view: &View, id: &str) -> Result<Option<Resol
     single(found)
 }
 
-/// Whether a node has a service of this API with the id that the client may change. Services of others cannot hide it.
-pub(crate) fn has_own_service(call: &Call, view: &View, node: &str, id: &str) -> bool {
+/// Waits for the services that the client may only read, unless the node has a service of this API with the id that the
+/// client may change. Services of others cannot hide that service.
+pub(crate) async fn wait_unless_own(call: &Call, view: &View, node: &str, id: &str) {
     let mut own = keys_on(call, view, node, Some(id));
     own.retain(|key| view.may_change(key));
-    view.instances(own.iter()).any(|it| Attributes::of(&it).is_some())
+    if !view.instances(own.iter()).any(|it| Attributes::of(&it).is_some()) {
+        call.wait_for_index(view, Needs::Readable).await;
+    }
+}
+
+/// Whether a node has services, regardless of permissions.
+pub(crate) async fn has_services(call: &Call, view: &View, node: &str) -> bool {
+    let is_used = || {
+        let entries = call.shared.index.entries();
+        let keys = entries.nodes.get_since(view.0.revision(), node, None);
+        let mut instances = keys.filter_map(|key| view.0.referenced_instance(key));
+        instances.any(|instance| ServiceId::of(&instance).node == node)
+    };
+    if is_used() {
+        return true;
+    }
+    call.wait_for_index(view, Needs::All).await;
+    is_used()
 }
 
 /// The service with an id, for a write.
 pub(crate) async fn service_to_change(call: &Call, view: &View, id: &str) -> Result<Option<ResolvedInstance>, Refusal> {
-    let own = keys(call, view, |entries| &entries.services, id, Some(&call.agent));
+    let own = || keys(call, view, |entries| &entries.services, id, Some(&call.agent));
     single(nearest_to_change(call, view, own, |entries| &entries.services, id).await?)
 }
 
 /// The instances that have a check with this id, for a write. Checks of services are found like services.
 pub(crate) async fn check_to_change(call: &Call, view: &View, id: &str) -> Result<Vec<ResolvedInstance>, Refusal> {
-    let own = check_on(call, view, &call.agent, id);
+    let own = || check_on(call, view, &call.agent, id);
     let found = nearest_to_change(call, view, own, |entries| &entries.checks, id).await?;
     ensure_check_in_view(&found, id)?;
     Ok(found)
@@ -170,15 +188,16 @@ pub(crate) async fn to_change(
     Ok(found)
 }
 
-/// Those of `own` that the client may change. If there are none, the only such instance with the id on another node, if
-/// the client may be its program.
+/// Those on the own node that the client may change. If there are none, the only such instance with the id on another
+/// node, if the client may be its program.
 async fn nearest_to_change(
     call: &Call,
     view: &View,
-    own: Vec<InstanceKey>,
+    on_own_node: impl Fn() -> Vec<InstanceKey>,
     table: fn(&Entries) -> &Table,
     id: &str,
 ) -> Result<Vec<ResolvedInstance>, Refusal> {
+    let own = on_own_node();
     let found: Vec<ResolvedInstance> = view.changeable(&own).collect();
     if !found.is_empty() {
         return Ok(prefer_own_node(call, found));
@@ -189,7 +208,14 @@ async fn nearest_to_change(
         return Ok(Vec::from_iter(is_relayed(view, &other, id).then_some(other)));
     }
     ensure_in_view(view, all.get(..1).unwrap_or_default())?;
-    to_change(call, view, if own.is_empty() { &all } else { &own }).await
+    // The change of a service that the client may only read has to be refused.
+    call.wait_for_index(view, Needs::Readable).await;
+    let mut others = on_own_node();
+    if others.is_empty() {
+        others = keys(call, view, table, id, None);
+    }
+    others.retain(|key| !view.may_change(key));
+    to_change(call, view, &others).await
 }
 
 /// Whether a service was registered through a proxy or a NAT gateway, and this id of it has never been on two nodes.

@@ -1,5 +1,6 @@
 //! A token for one service neither disturbs nor observes others through the Consul API.
 
+use quorate_tests::READY_WITHIN;
 use serde_json::json;
 
 use super::{ADMIN_TOKEN, Fixture};
@@ -123,4 +124,35 @@ async fn updated_lists_of_restricted_tokens_equal_newly_rendered_ones() {
     ];
     let readers = tokens.map(|token| fixture.consul().with_token(&token));
     compare_after_random_changes(&fixture.consul().with_token(ADMIN_TOKEN), &readers, 40).await;
+}
+
+#[tokio::test]
+#[ignore = "long: clusters"]
+async fn writes_have_their_usual_results_while_a_restarted_member_fills_its_index() {
+    // A member that starts from a snapshot compares all services, in the order of their names.
+    let fixture = Fixture::enforcing("snapshot_every_entries = 100").await;
+    let register = |service: &str, address: &str| {
+        let endpoints = json!([{"address": address, "port": 80}]);
+        json!({"register": {"service": service, "id": "0", "endpoints": endpoints}})
+    };
+    let nodes = fixture.token("nodes", &["register consul/nodes"]).await;
+    let reader = fixture.token("reader", &["read default/*"]).await;
+    let [admin, nodes, reader] = [ADMIN_TOKEN, &nodes, &reader].map(|token| fixture.consul().with_token(token));
+    put_ok(&admin, "/v1/agent/service/register", json!({"Name": "z-agent"})).await;
+    let others = (0..30_000).map(|number| register(&format!("a-{number}"), "10.0.0.1"));
+    let items: Vec<_> = [register("z-native", "10.0.0.2")].into_iter().chain(others).collect();
+    for items in items.chunks(250) {
+        let batch = json!({"items": items}).to_string();
+        fixture.admin().send("POST", "/v1/batch", batch).await.ok();
+    }
+    fixture.member().restart();
+    admin.wait_listening(READY_WITHIN).await;
+
+    let failure = json!({"Node": "10.0.0.2", "SkipNodeUpdate": true, "Check": {"Name": "up", "Status": "critical"}});
+    let (failed, removed) = tokio::join!(
+        put(&nodes, CATALOG_REGISTER, failure),
+        put(&reader, "/v1/agent/service/deregister/z-agent", "")
+    );
+    assert_eq!([failed.0, removed.0], [200, 403], "{failed:?} {removed:?}");
+    assert_eq!(admin.get("/v1/health/service/z-native?passing").await.ok(), json!([]));
 }

@@ -12,7 +12,7 @@ use quorate_consul_mapping::{
 use quorate_model::{InstanceChange, ServiceKey};
 use quorate_registry::{ReadableCatalog, Turn};
 
-use super::{Changes, Entries, Topic};
+use super::{Changes, Entries};
 
 /// A step ends after so many services and changes: about 4 ms.
 const STEP_LEN: usize = 1_024;
@@ -59,9 +59,7 @@ impl Entries {
         if state.revision() > self.pulled_at {
             // The entries that have not been pulled yet may find nothing left to change, and still have to wake queries.
             self.indexed.record_change(key, true);
-            if !changes.is_empty() {
-                self.topics.record(Topic::Nodes, state.revision());
-            }
+            self.compared_at = state.revision();
         }
         changes
     }

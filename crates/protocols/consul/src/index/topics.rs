@@ -110,6 +110,11 @@ impl Topics {
         self.raise_base(revision, |_, _| true);
     }
 
+    /// Records a change of services that are not known yet. No query waits for an outdated service, so none is woken.
+    pub(super) fn record_unawaited(&mut self, revision: Revision) {
+        self.base = self.base.max(revision);
+    }
+
     /// Records unknown changes of the services with the `changed` names, up to `revision`. A query that has waited for
     /// another service since before these changes still has the right response.
     pub(super) fn record_gap(&mut self, revision: Revision, changed: impl Iterator<Item = String>) {

@@ -35,9 +35,7 @@ const REASON: &str = "x-consul-reason";
 /// Reads the service with an id: on the node of the client, or on any other if only one has it.
 async fn find(call: &Call, id: &str) -> Result<(View, Option<Service>), Refusal> {
     let Read { view, .. } = read_newest(call, Needs::Changeable).await?;
-    if !lookup::has_own_service(call, &view, &call.agent, id) {
-        call.wait_for_index(&view, Needs::Readable).await;
-    }
+    lookup::wait_unless_own(call, &view, &call.agent, id).await;
     let service = lookup::service(call, &view, id)?.map(|instance| {
         let ServiceId { node, .. } = ServiceId::of(&instance);
         registration(&instance, &Arc::new(view.node(&node)))

@@ -141,7 +141,9 @@ impl List {
                 nodes.insert(&change.node);
             }
         }
-        let on_nodes = records.into_iter().flat_map(|node| entries.nodes.get(node, None));
+        let on_nodes = records
+            .into_iter()
+            .flat_map(|node| entries.nodes.get_since(revision, node, None));
         parts.extend(on_nodes.filter_map(part_of));
         parts.extend(nodes.into_iter().cloned().map(Part::Node));
         parts.extend(self.has_members(call).then_some(Part::Members));

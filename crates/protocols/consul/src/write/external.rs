@@ -82,6 +82,7 @@ async fn plan_registration<'a>(mut plan: Plan<'a>, registration: &Registration) 
 /// The service to which a check is added.
 async fn checked_service(plan: &Plan<'_>, node: &str, id: &str) -> Result<ResolvedInstance, Refusal> {
     let recorded = lookup::recorded_name(plan.call, &plan.view, node);
+    lookup::wait_unless_own(plan.call, &plan.view, &recorded, id).await;
     let found = lookup::to_change(
         plan.call,
         &plan.view,
@@ -107,8 +108,8 @@ async fn edit_record(plan: &mut Plan<'_>, name: &str, registration: &Registratio
     let call = plan.call;
     // This comes first, so that the response does not reveal whether it exists.
     authorize_node(plan, name).await?;
-    let has_services = || call.shared.index.entries().has_services(name);
-    let keeps_node = *skips_node_update && (plan.view.record(name).is_some() || has_services());
+    let keeps_node =
+        *skips_node_update && (plan.view.record(name).is_some() || lookup::has_services(call, &plan.view, name).await);
     if keeps_node && node_checks.is_empty() {
         return Ok(None);
     }
@@ -188,11 +189,9 @@ async fn plan_deregistration<'a>(mut plan: Plan<'a>, deregistration: &Deregistra
         },
     ) = (plan.call, deregistration);
     // The removal of a service that the client may only read has to be refused, and must not succeed as one of nothing.
-    if !service_id
-        .as_deref()
-        .is_some_and(|id| lookup::has_own_service(call, &plan.view, node, id))
-    {
-        call.wait_for_index(&plan.view, Needs::Readable).await;
+    match service_id {
+        Some(id) => lookup::wait_unless_own(call, &plan.view, node, id).await,
+        None => call.wait_for_index(&plan.view, Needs::Readable).await,
     }
     let recorded = lookup::recorded_name(call, &plan.view, node);
     let has_service =

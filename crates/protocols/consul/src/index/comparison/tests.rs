@@ -14,8 +14,12 @@ use tokio::sync::{oneshot, watch};
 
 use self::samples::{Node, deregister, key, parts, position, register, spec};
 use super::*;
+use crate::index::Topic;
 
 const NODES: [&str; 2] = ["10.0.0.1", "10.0.0.2"];
+
+/// Stands for the service with the records of nodes.
+const RECORDS: &str = "records";
 
 /// A state, an index, and the entries that the index has not pulled yet.
 struct Member {
@@ -28,6 +32,8 @@ struct Member {
 enum Step {
     /// Registers an instance on a node, or removes it.
     Write(String, String, Option<usize>, bool),
+    /// Writes the record of a node with one of two addresses, or removes the record.
+    Record(usize, Option<usize>),
     Pull,
     Replace,
     Compare,
@@ -54,7 +60,10 @@ impl Member {
             },
         );
         if let Command::Mutate(Mutation::Register { key, .. } | Mutation::Deregister { key, .. }) = &mut command {
-            key.service = service.parse().unwrap();
+            ServiceKey {
+                namespace: key.namespace,
+                service: key.service,
+            } = service_key(service);
         }
         let at = position(self.state.applied().get() + 1);
         let (_, changes, _) = self.state.apply_with_changes(at, &command.encode().unwrap()).unwrap();
@@ -86,6 +95,16 @@ impl Member {
         self.entries.compare_outdated(&state, Duration::ZERO);
     }
 
+    fn take(&mut self, step: Step) {
+        match step {
+            Step::Write(service, id, node, is_listed) => self.write(&service, &id, node, is_listed),
+            Step::Record(node, address) => self.write(RECORDS, NODES[node], address, true),
+            Step::Pull => self.pull(1),
+            Step::Replace => self.replace(),
+            Step::Compare => self.compare(),
+        }
+    }
+
     fn query(&mut self, topic: &Topic) -> Option<watch::Receiver<Revision>> {
         self.entries.topics.subscribe(topic, self.entries.pulled_at, false)
     }
@@ -100,6 +119,9 @@ impl Member {
 }
 
 fn service_key(name: &str) -> ServiceKey {
+    if name == RECORDS {
+        return attributes::records();
+    }
     let service = name.parse().unwrap();
     InstanceKey { service, ..key("a") }.service_key()
 }
@@ -108,7 +130,8 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     let write = ("[abc]", "[xy]", proptest::option::of(0..NODES.len()), any::<bool>());
     let step = prop_oneof![
         8 => write.prop_map(|(service, id, node, is_listed)| Step::Write(service, id, node, is_listed)),
-        8 => Just(Step::Pull),
+        4 => (0..NODES.len(), proptest::option::of(0..NODES.len())).prop_map(|(node, it)| Step::Record(node, it)),
+        12 => Just(Step::Pull),
         1 => Just(Step::Replace),
         4 => Just(Step::Compare),
     ];
@@ -142,23 +165,56 @@ fn changes_requests_and_queries_of_other_services_continue_during_a_long_compari
     assert!(member.has_row("z") && member.entries.has_outdated_services());
 }
 
+/// The revision at which a part of the state has last changed.
+fn last_change<T: PartialEq>(history: &[ReadableCatalog], part: impl Fn(&ReadableCatalog) -> T) -> Revision {
+    let changed = history.windows(2).rfind(|it| part(&it[0]) != part(&it[1]));
+    changed.map_or(Revision::ZERO, |it| it[1].revision())
+}
+
+fn nodes_of(state: &ReadableCatalog, service: &str) -> Vec<String> {
+    let instances = state.instances(&service_key(service));
+    instances.iter().map(|it| ServiceId::of(it).node).collect()
+}
+
 proptest! {
+    #[test]
+    fn topics_have_the_changes_of_nodes_that_happen_during_a_comparison(steps in steps()) {
+        let mut member = Member::new();
+        let mut history = vec![member.catalog()];
+        member.replace();
+        for step in steps {
+            member.take(step);
+            history.push(member.catalog());
+            let pulled = &history[..history.partition_point(|it| it.revision() <= member.entries.pulled_at)];
+            for name in ["a", "b", "c"] {
+                let changed = last_change(pulled, |state| {
+                    let record = |node: &String| state.instance(&attributes::node_key(node).unwrap());
+                    nodes_of(state, name).iter().map(record).collect::<Vec<_>>()
+                });
+                for topic in [Topic::service(name), Topic::health(name)] {
+                    prop_assert!(member.entries.topics.last_change(&topic) >= changed, "{topic:?}");
+                }
+            }
+            let used = |state: &_| BTreeSet::from_iter(["a", "b", "c"].map(|name| nodes_of(state, name)).concat());
+            prop_assert!(member.entries.topics.last_change(&Topic::Nodes) >= last_change(pulled, used));
+        }
+    }
+
     #[test]
     fn index_reaches_the_state_and_wakes_the_queries_of_each_changed_service(steps in steps()) {
         let (mut member, mut queries) = (Member::new(), Vec::new());
         let mut history = vec![member.catalog()];
         member.replace();
         for step in steps {
-            match step {
-                Step::Write(service, id, node, is_listed) => member.write(&service, &id, node, is_listed),
-                Step::Pull => member.pull(1),
-                Step::Replace => member.replace(),
-                Step::Compare => member.compare(),
-            }
+            member.take(step);
             history.push(member.catalog());
             // A client that has just read the pulled revision.
             let known = history.iter().rfind(|it| it.revision() <= member.entries.pulled_at).unwrap();
             for name in ["a", "b", "c"] {
+                if member.entries.outdated.get_mut(&service_key(name)).is_some() {
+                    // The read waits for the comparison.
+                    continue;
+                }
                 let query = member.query(&Topic::health(name));
                 queries.extend(query.map(|it| (name, known.instances(&service_key(name)), it)));
             }
