@@ -96,6 +96,7 @@ pub use quorate_watch::{
     lower_case,
 };
 pub use quotas::{ReadableUsage, TokenCount, UsageReport};
+pub use readiness::Preparation;
 pub use registry::{Parts, Registry};
 pub use shares::{Admission, CallerLimit, FairQueue, LimitReached, LimitReports, Share, Shares};
 pub use snapshot::SnapshotStream;

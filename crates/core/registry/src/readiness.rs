@@ -2,10 +2,7 @@
 
 mod leader_requests;
 
-use std::{
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use quorate_model::Clock;
 use tokio::{
@@ -22,8 +19,11 @@ const UNCONFIRMED_MAX: Duration = Duration::from_secs(5);
 /// Readiness is updated after this time even without a measurement: a blocked raft runtime measures nothing.
 const UNMEASURED_MAX: Duration = Duration::from_secs(1);
 
-/// The longest time for which indexes delay the readiness. The Consul API needs about 2 s for 400,000 services.
+/// The longest time for which an index delays the readiness. The Consul API needs about 2 s for 400,000 services.
 const PREPARATION_MAX: Duration = Duration::from_secs(10);
+
+/// Asks an index to catch up, because the member is about to become ready. The index drops it when it has caught up.
+pub type Preparation = oneshot::Sender<()>;
 
 /// The readiness of this member. Cheap to clone.
 #[derive(Debug, Clone, Default)]
@@ -31,25 +31,26 @@ pub(crate) struct Readiness {
     ready: watch::Sender<bool>,
     /// The time at which the member was up to date, according to the last measurement.
     fresh_as_of: watch::Sender<Option<Duration>>,
-    /// One sender for each index that has to catch up before the member becomes ready.
-    indexes: Arc<Mutex<Vec<mpsc::Sender<oneshot::Sender<()>>>>>,
+    /// The index that has to catch up before the member becomes ready.
+    index: Option<mpsc::Sender<Preparation>>,
 }
 
 // === impl Readiness ===
 
 impl Readiness {
+    pub(crate) fn after(index: mpsc::Sender<Preparation>) -> Self {
+        Self {
+            index: Some(index),
+            ..Self::default()
+        }
+    }
+
     pub(crate) fn is_ready(&self) -> bool {
         *self.ready.borrow()
     }
 
     pub(crate) fn subscribe(&self) -> watch::Receiver<bool> {
         self.ready.subscribe()
-    }
-
-    pub(crate) fn preparations(&self) -> mpsc::Receiver<oneshot::Sender<()>> {
-        let (sender, receiver) = mpsc::channel(1);
-        self.indexes.lock().unwrap_or_else(PoisonError::into_inner).push(sender);
-        receiver
     }
 
     /// Records the result of a measurement: the last time at which this member was up to date.
@@ -66,20 +67,18 @@ impl Readiness {
             let _ = timeout(UNMEASURED_MAX, measured.changed()).await;
             let mut fresh_as_of = *measured.borrow_and_update();
             if !self.is_ready() && is_fresh(fresh_as_of, clock.now()) {
-                let _ = timeout(PREPARATION_MAX, self.prepare_indexes()).await;
+                let _ = timeout(PREPARATION_MAX, self.prepare_index()).await;
                 fresh_as_of = *measured.borrow_and_update();
             }
             self.update(fresh_as_of, clock.now());
         }
     }
 
-    async fn prepare_indexes(&self) {
-        let indexes = self.indexes.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        for index in indexes {
-            let (preparation, ended) = oneshot::channel();
-            drop(index.send(preparation).await);
-            let _is_dropped = ended.await;
-        }
+    async fn prepare_index(&self) {
+        let Some(index) = &self.index else { return };
+        let (preparation, ended) = oneshot::channel();
+        drop(index.send(preparation).await);
+        let _is_dropped = ended.await;
     }
 
     /// Updates the readiness from the last time at which this member was up to date.
@@ -133,8 +132,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn member_becomes_ready_when_its_index_has_caught_up_or_has_taken_too_long() {
         for has_caught_up in [true, false] {
-            let (readiness, clock) = (Readiness::default(), Arc::new(TokioClock::default()));
-            let mut preparations = readiness.preparations();
+            let (index, mut preparations) = mpsc::channel(1);
+            let (readiness, clock) = (Readiness::after(index), Arc::new(TokioClock::default()));
             tokio::spawn(readiness.clone().run(clock.clone()));
             let measure_for = async |time: Duration| {
                 sleep(time).await;

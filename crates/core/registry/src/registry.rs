@@ -10,7 +10,7 @@ use quorate_model::{Clock, Counters, ErasedArc};
 use quorate_timeline::Store;
 use quorate_watch::Hub;
 use rand::rngs::StdRng;
-use tokio::sync::{Semaphore, mpsc, oneshot, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 
 use crate::{
     AdminToken, AuditLog, CallerLimit, ConnectionSecurity, Error, LimitReports, Limits, ProbeConfig, ProcessUsage,
@@ -25,7 +25,7 @@ use crate::{
     membership::Membership,
     propagation::{LocalProgress, PropagationBarrier},
     read::Reader,
-    readiness::Readiness,
+    readiness::{Preparation, Readiness},
     route::Route,
     watches::{LoadTopics, TopicShares},
 };
@@ -71,6 +71,8 @@ pub struct Parts {
     pub limit_reports: Arc<LimitReports>,
     /// The events of this member, unless its timeline is off.
     pub timeline: Option<Store>,
+    /// Reaches the index that has to catch up before the member becomes ready. Without an index, the receiver is dropped.
+    pub preparations: mpsc::Sender<Preparation>,
 }
 
 /// The registry, as this member provides it. Cheap to clone.
@@ -151,7 +153,7 @@ impl Registry {
         // Requests of clients are batched on the runtime that serves them: the busier it is, the larger the batches.
         let reader = Reader::start(consensus.clone(), Arc::clone(&clock), limits, &tasks);
         let urgent_reader = reader.start_another(limits, &urgent_tasks);
-        let readiness = Readiness::default();
+        let readiness = Readiness::after(parts.preparations);
         urgent_reader.start_meter(&readiness, &urgent_tasks, &tasks);
         let membership = Membership::new(consensus.clone(), connector, Arc::clone(&clock));
         membership.start(reader.clone(), parts.replace_after, &tasks);
@@ -209,11 +211,6 @@ impl Registry {
     /// Whether this member is ready: a quorum confirms its leader, and it has caught up.
     pub fn readiness(&self) -> watch::Receiver<bool> {
         self.shared.readiness.subscribe()
-    }
-
-    /// Receives a sender each time this member is about to become ready. An index drops the sender when it has caught up.
-    pub fn preparations(&self) -> mpsc::Receiver<oneshot::Sender<()>> {
-        self.shared.readiness.preparations()
     }
 
     /// The handler for requests of other members about probes, for the peer listener.

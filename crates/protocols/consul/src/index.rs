@@ -26,8 +26,8 @@ use quorate_model::{
     Clock, InstanceKey, OriginName, ReadableServices, ResolvedInstance, Resync, Revision, ServiceKey, WatchScope,
 };
 use quorate_registry::{
-    CatalogChange, CatalogFollower, ChangeBatch, IndexedServices, NeededServices, OutdatedServices, ReadableCatalog,
-    Registry, ServiceChanges,
+    CatalogChange, CatalogFollower, ChangeBatch, IndexedServices, NeededServices, OutdatedServices, Preparation,
+    ReadableCatalog, Registry, ServiceChanges,
 };
 use tokio::{
     sync::{mpsc, oneshot},
@@ -126,7 +126,7 @@ impl Index {
     }
 
     /// Catches up before the member becomes ready: a TTL can expire while its report waits for the row of its check.
-    pub(crate) async fn prepare(&self, mut preparations: mpsc::Receiver<oneshot::Sender<()>>) {
+    pub(crate) async fn prepare(&self, mut preparations: mpsc::Receiver<Preparation>) {
         while let Some(_preparation) = preparations.recv().await {
             let all = || NeededServices::all_of(ReadableServices::All);
             self.catch_up(&self.follower.catalog(), all).await;

@@ -24,9 +24,9 @@ use std::sync::{Arc, Mutex};
 
 use axum::{Router, extract::Request};
 use quorate_gateway::Gateway;
-use quorate_registry::{Registry, TaskPolicy};
+use quorate_registry::{Preparation, Registry, TaskPolicy};
 use rand::rngs::StdRng;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use index::Index;
@@ -42,6 +42,8 @@ pub struct Parts {
     pub gateway: Gateway,
     /// The registry, for the index and the expiry of checks.
     pub registry: Registry,
+    /// The requests of the registry for the index to catch up.
+    pub preparations: mpsc::Receiver<Preparation>,
     /// The host at which clients reach the member. It is the node of clients on the same host.
     pub host: String,
     /// The name of the own datacenter, in lower case.
@@ -88,7 +90,7 @@ pub fn router(parts: Parts) -> Router {
     tasks.spawn("consul-index", TaskPolicy::Essential, async move {
         following.index.follow().await;
     });
-    let (preparing, preparations) = (Arc::clone(&shared), registry.preparations());
+    let (preparing, preparations) = (Arc::clone(&shared), parts.preparations);
     tasks.spawn("consul-preparation", TaskPolicy::Essential, async move {
         preparing.index.prepare(preparations).await;
     });

@@ -9,14 +9,14 @@ use quorate_consensus::{
 use quorate_files::read_text;
 use quorate_model::{Clock, Epoch, Identity, MemberId, RunId};
 use quorate_registry::{
-    AdminToken, AuditLog, Dial, InstanceClient, LimitReports, Limits, ProbeConfig, ProcessUsage, Registry, TaskPolicy,
-    Tasks, Trust,
+    AdminToken, AuditLog, Dial, InstanceClient, LimitReports, Limits, Preparation, ProbeConfig, ProcessUsage, Registry,
+    TaskPolicy, Tasks, Trust,
 };
 use quorate_storage::{FatalError, OnFatal};
 use quorate_timeline::Store;
 use quorate_watch::Hub;
 use rand::{Rng, RngExt as _, SeedableRng as _, rngs::StdRng};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 
 use super::{
     NodeError, Parts, Runtimes,
@@ -42,6 +42,7 @@ struct ProcessParts {
     limit_reports: Arc<LimitReports>,
     timeline: Option<Store>,
     replace_after: Duration,
+    preparations: mpsc::Sender<Preparation>,
 }
 
 /// Boots the node `identity`.
@@ -74,6 +75,8 @@ pub(super) async fn boot(
     let (reserve, main) = (config.limits().disk_reserve(), &runtimes.main);
     let opening = disk.open(identity, Arc::clone(&clock), on_fatal, &config, &tasks.writer, main);
     let disk = opening.await?;
+    // Created before the registry, which could otherwise become ready before the index of the Consul API exists.
+    let (preparations, consul_preparations) = mpsc::channel(1);
     let process = ProcessParts {
         usage,
         admin_token,
@@ -82,6 +85,7 @@ pub(super) async fn boot(
         limit_reports: Arc::clone(&client_ports.limit_reports),
         timeline: disk.timeline_store(),
         replace_after: config.replace_after(),
+        preparations,
     };
     let had_data = disk.log.last().is_some();
     let run_id = peer_server.run_id();
@@ -102,7 +106,7 @@ pub(super) async fn boot(
     let protocols = Protocols::new(&config, &registry, &client_ports);
     let serving_status = protocols.serve_native(instances, &mut *random);
     protocols.serve_dns(dns_sockets, dns_queries, &mut *random)?;
-    protocols.serve_consul(consul_listener, &mut *random)?;
+    protocols.serve_consul(consul_listener, consul_preparations, &mut *random)?;
     protocols.serve_eureka(eureka_listener, &mut *random)?;
     let (client, peer) = (config.listeners().client().listen(), config.listeners().peer().listen());
     tracing::info!(%identity, name = %config.name(), client_door = %client, peer_door = %peer, "started");
@@ -178,6 +182,7 @@ fn start_registry(
         limit_reports: process.limit_reports,
         timeline: process.timeline,
         replace_after: process.replace_after,
+        preparations: process.preparations,
         security: Arc::new(process.tls),
         tasks: tasks.main.clone(),
         probing,

@@ -13,11 +13,12 @@ use quorate_gateway::Gateway;
 use quorate_model::Address;
 use quorate_net::Resolver;
 use quorate_registry::{
-    CallerRegistry, DnsQueries, InstanceClient, LimitReports, ReadableCatalog, Registry, TaskPolicy,
+    CallerRegistry, DnsQueries, InstanceClient, LimitReports, Preparation, ReadableCatalog, Registry, TaskPolicy,
     domain_name::Selection,
 };
 use quorate_xds::{HostResolver, ResolvedHosts};
 use rand::{Rng, SeedableRng as _, rngs::StdRng};
+use tokio::sync::mpsc;
 
 use super::{
     NodeError, default_token,
@@ -151,6 +152,7 @@ impl<'a> Protocols<'a> {
     pub(super) fn serve_consul(
         &self,
         listener: Option<Box<dyn Listener>>,
+        preparations: mpsc::Receiver<Preparation>,
         random: &mut (dyn Rng + Send),
     ) -> Result<(), NodeError> {
         let (Some(settings), Some(listener)) = (self.config.consul(), listener) else {
@@ -159,6 +161,7 @@ impl<'a> Protocols<'a> {
         let router = quorate_consul::router(quorate_consul::Parts {
             gateway: self.gateway_with_token("consul_token_file", settings.token_file())?,
             registry: self.registry.clone(),
+            preparations,
             host: self.config.listeners().client().advertise().host().to_string(),
             datacenter: self.config.datacenter().to_owned(),
             random: StdRng::from_rng(random),
