@@ -104,10 +104,10 @@ fn is_fresh(fresh_as_of: Option<Duration>, now: Duration) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use tokio::time::sleep;
+    use tokio::{runtime::Handle, time::sleep};
 
     use super::*;
-    use crate::testing::TokioClock;
+    use crate::{TaskPolicy, Tasks, testing::TokioClock};
 
     const T0: Duration = Duration::from_secs(100);
 
@@ -134,7 +134,8 @@ mod tests {
         for has_caught_up in [true, false] {
             let (index, mut preparations) = mpsc::channel(1);
             let (readiness, clock) = (Readiness::after(index), Arc::new(TokioClock::default()));
-            tokio::spawn(readiness.clone().run(clock.clone()));
+            let updates = readiness.clone().run(clock.clone());
+            Tasks::new(Handle::current()).spawn("test", TaskPolicy::Expendable, updates);
             let measure_for = async |time: Duration| {
                 sleep(time).await;
                 readiness.record_measurement(Some(clock.now()));
