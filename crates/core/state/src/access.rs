@@ -162,6 +162,11 @@ impl Access {
         self.teams.of(service)
     }
 
+    /// The index behind [`Self::team_of`]. Cheap to clone.
+    pub fn teams(&self) -> &Teams {
+        &self.teams
+    }
+
     /// A token, if it exists. It may have expired.
     pub fn token(&self, id: TokenId) -> Option<&Arc<Token>> {
         self.tokens.get(&id)

@@ -93,4 +93,6 @@ pub use rejection::{Limit, Rejection};
 pub use service_changes::ServiceChange;
 pub use spelling::matching as in_any_case;
 pub use state::{Cluster, FanOut, NamedUsage, Queries, QueryWrite, State};
+#[doc(hidden)]
+pub use teams::Teams;
 pub use token_shares::{Counted, TokenUsage};

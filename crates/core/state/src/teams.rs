@@ -11,10 +11,11 @@ type ByPrefix<T> = OrdMap<Vec<u8>, T>;
 
 /// The hashes of role names, by the namespace and the service of their patterns. Omits patterns for all services.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Teams(ByPrefix<ByPrefix<OrdSet<u64>>>);
+pub struct Teams(ByPrefix<ByPrefix<OrdSet<u64>>>);
 
 impl Teams {
-    pub(crate) fn of(&self, key: &ServiceKey) -> Option<u64> {
+    /// A hash of the roles that may register a service, apart from their rules for all services.
+    pub fn of(&self, key: &ServiceKey) -> Option<u64> {
         let (namespace, service) = (prefix(key.namespace.as_str()), prefix(key.service.as_str()));
         let roles = matching(&self.0, &namespace).flat_map(|services| matching(services, &service));
         let roles: BTreeSet<u64> = roles.flatten().copied().collect();

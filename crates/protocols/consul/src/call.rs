@@ -150,7 +150,7 @@ impl Call {
         let among = match needs {
             Needs::Nothing => return,
             Needs::Service(_) | Needs::Readable => |catalog: &ReadableCatalog| catalog.readable().clone(),
-            Needs::Changeable => ReadableCatalog::registrable,
+            Needs::Changeable => |catalog: &ReadableCatalog| catalog.registrable().clone(),
             Needs::All => |_: &ReadableCatalog| ReadableServices::All,
         };
         let needed = || NeededServices {

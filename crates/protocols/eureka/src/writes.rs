@@ -181,7 +181,7 @@ fn plan_enabling(
     // An operator may enable an instance, but does not report on its health. The registry refuses the removal of an
     // override that is in effect, because success would be a false response.
     let removes_override = stored.has_up_override && status != Status::Up;
-    if !removes_override && !catalog.may_register(key.service_key()) {
+    if !removes_override && !catalog.may_register(&key.service_key()) {
         return Ok(mutations);
     }
     let drains_itself = status == Status::OutOfService;

@@ -1,5 +1,7 @@
 //! Patterns of service names in the rules of roles.
 
+pub(super) mod search;
+
 use std::{fmt, str::FromStr};
 
 use ecow::EcoString;
@@ -60,7 +62,7 @@ impl ServicePattern {
     }
 
     /// A lower bound of the included services after `key`, which is not included itself. Absent if there are none.
-    pub(super) fn next_start(&self, key: &ServiceKey) -> Option<ServiceKey> {
+    fn next_start(&self, key: &ServiceKey) -> Option<ServiceKey> {
         let namespace = if key.namespace.as_str() < self.namespace.text.as_str() {
             self.namespace.text.parse().ok()?
         } else if !self.reaches(&key.namespace) {

@@ -2,7 +2,7 @@
 
 use std::{iter, ops::Bound, sync::Arc};
 
-use super::ServicePattern;
+use super::{ServicePattern, pattern::search};
 use crate::{Filter, GuardScope, NamespaceName, ServiceKey, WatchScope, WatchTarget};
 
 /// The services that a caller may read.
@@ -62,7 +62,19 @@ impl ReadableServices {
 
     /// Whether a service is readable.
     pub fn contains(&self, service: &ServiceKey) -> bool {
-        self.any(|pattern| pattern.matches(service))
+        match self {
+            Self::All => true,
+            Self::Matching(patterns) => search::matches(patterns, service),
+        }
+    }
+
+    /// Whether any service of a namespace with this prefix is readable, or would be if it existed.
+    #[doc(hidden)]
+    pub fn overlaps(&self, namespace: &NamespaceName, prefix: &str) -> bool {
+        match self {
+            Self::All => true,
+            Self::Matching(patterns) => search::overlaps(patterns, namespace, prefix),
+        }
     }
 
     /// The readable services of a sorted collection, of which `next` returns the first one within a lower bound. Skips
@@ -78,7 +90,7 @@ impl ReadableServices {
                 let key = next(from.take()?)?;
                 match self {
                     Self::Matching(patterns) if !self.contains(&key) => {
-                        let start = patterns.iter().filter_map(|pattern| pattern.next_start(&key)).min()?;
+                        let start = search::next_start(patterns, &key)?;
                         from = Some(if start > key {
                             Bound::Included(start)
                         } else {

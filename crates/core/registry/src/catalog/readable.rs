@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, OnceLock, PoisonError},
     time::Duration,
 };
 
@@ -13,7 +13,7 @@ use quorate_model::{
     ServiceName,
     keys::{KeyAction, KeyPermission},
 };
-use quorate_state::{EffectiveStates, LeaseRecord, State};
+use quorate_state::{EffectiveStates, LeaseRecord, State, Teams};
 
 use crate::{
     CallerRegistry, CatalogFollower, Error, Registry, WithHeader, access::Grants, catalog::selection::select_instances,
@@ -25,6 +25,8 @@ pub struct ReadableCatalog {
     pub(crate) state: Arc<State>,
     pub(super) grants: Grants,
     readable: ReadableServices,
+    /// Only writes need it.
+    registrable: OnceLock<ReadableServices>,
     /// The effective states of the services with standby copies that were read, which may need a scan.
     failovers: Arc<Mutex<BTreeMap<ServiceKey, EffectiveStates>>>,
 }
@@ -114,19 +116,24 @@ impl ReadableCatalog {
             state,
             grants,
             readable,
+            registrable: OnceLock::new(),
             failovers: Arc::default(),
         }
     }
 
     /// Whether the caller may register instances of a service.
-    pub fn may_register(&self, key: ServiceKey) -> bool {
-        self.grants
-            .allows(&Permission::Service(ServiceAction::Register, key).into())
+    pub fn may_register(&self, key: &ServiceKey) -> bool {
+        self.registrable().contains(key)
     }
 
     /// The services in which the caller may register instances.
-    pub fn registrable(&self) -> ReadableServices {
-        self.grants.registrable()
+    pub fn registrable(&self) -> &ReadableServices {
+        self.registrable.get_or_init(|| self.grants.registrable())
+    }
+
+    /// Tells the team of each service.
+    pub fn teams(&self) -> &Teams {
+        self.state.access().teams()
     }
 
     /// Whether the caller may register instances of some service.
@@ -170,8 +177,8 @@ impl ReadableCatalog {
 
     /// An instance, if it exists.
     pub fn instance(&self, key: &InstanceKey) -> Option<ResolvedInstance> {
-        self.referenced_instance(key)
-            .filter(|_| self.readable.contains(&key.service_key()))
+        let readable = Some(key).filter(|key| self.readable.contains(&key.service_key()));
+        self.referenced_instance(readable?)
     }
 
     /// The same regardless of permissions, for an instance that contains attributes of readable ones.

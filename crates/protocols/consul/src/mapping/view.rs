@@ -86,7 +86,7 @@ impl View {
     }
 
     pub(crate) fn may_change(&self, key: &InstanceKey) -> bool {
-        self.0.may_register(key.service_key())
+        self.0.may_register(&key.service_key())
     }
 
     /// Whether the client may read the service with this name, or one that has it in another letter case.
