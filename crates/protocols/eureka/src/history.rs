@@ -9,6 +9,7 @@ use std::{collections::HashSet, mem, sync::Arc, time::Duration};
 
 use imbl::{OrdMap, Vector};
 use quorate_model::{InstanceKey, ReadableServices, ServiceName};
+use quorate_state::Teams;
 
 pub(crate) use self::gaps::Gaps;
 use self::{gaps::GapsByService, shares::Use};
@@ -45,6 +46,7 @@ pub(crate) struct Change {
     pub(crate) entry: Arc<Entry>,
     pub(crate) action: Action,
     at: Duration,
+    team: Option<u64>,
 }
 
 /// The recent changes. Cheap to clone.
@@ -60,6 +62,8 @@ pub(crate) struct History {
     removals: Vector<Change>,
     removals_len: usize,
     pub(crate) gaps: GapsByService,
+    /// The teams that share the limits.
+    pub(crate) teams: Teams,
 }
 
 // === impl Action ===
@@ -98,7 +102,13 @@ impl History {
                 action = Action::Modified;
             }
         }
-        let change = Change { entry, action, at };
+        let team = self.teams.of(&entry.key().service_key());
+        let change = Change {
+            entry,
+            action,
+            at,
+            team,
+        };
         if action == Action::Deleted {
             self.removals_len += change.row_len();
             self.removals.push_back(change.clone());
@@ -113,6 +123,7 @@ impl History {
             return;
         }
         let uses = self.changes.iter().map(|(number, change)| Use {
+            team: change.team,
             name: change.service().as_str(),
             len: 1,
             value: *number,
@@ -128,6 +139,7 @@ impl History {
         }
         let removals = mem::take(&mut self.removals);
         let uses = removals.iter().enumerate().map(|(position, removal)| Use {
+            team: removal.team,
             name: removal.service().as_str(),
             len: removal.row_len(),
             value: position,

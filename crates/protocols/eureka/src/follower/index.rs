@@ -56,6 +56,7 @@ impl Index {
     /// `pulled` has to contain all changes up to the last compared state, and `state` all of `pulled`.
     pub(super) async fn apply_pulled(&mut self, pulled: CatalogChange, state: &ReadableCatalog) {
         self.has_passed_all = false;
+        self.catalog.history.teams.clone_from(state.teams());
         match pulled {
             CatalogChange::Replaced => self.replace(state),
             CatalogChange::Batches(batches) => {

@@ -1,7 +1,8 @@
-//! Divides a limit among the names of services.
+//! Divides a limit among teams, and then among the names of their services.
 //!
-//! A team has a prefix of names, under which it can invent any number of services. So names share a limit equally at each
-//! character in which they differ, and a prefix that needs less than its share leaves the rest to the other prefixes.
+//! Without roles of its own, a team still has a prefix of names, under which it can invent any number of services. So names
+//! share a limit equally at each character in which they differ. A team or a prefix that needs less than its share leaves
+//! the rest to the other teams or prefixes.
 
 use std::cmp::Reverse;
 
@@ -11,6 +12,7 @@ const PARTS_MAX: usize = 256;
 /// Something that a service retains.
 #[derive(Debug)]
 pub(super) struct Use<'a, T> {
+    pub(super) team: Option<u64>,
     pub(super) name: &'a str,
     pub(super) len: usize,
     pub(super) value: T,
@@ -19,8 +21,11 @@ pub(super) struct Use<'a, T> {
 /// The values to drop when `limit` is exceeded, sorted. Lower values are older. An eighth of the limit becomes free, so
 /// that this is rare.
 pub(super) fn displaced<T: Copy + Ord>(mut uses: Vec<Use<'_, T>>, limit: usize) -> Vec<T> {
-    uses.sort_unstable_by_key(|it| (it.name, Reverse(it.value)));
-    let (mut undivided, mut displaced) = (vec![(uses.as_slice(), limit - limit / 8)], Vec::new());
+    uses.sort_unstable_by_key(|it| (it.team, it.name, Reverse(it.value)));
+    let teams = uses.chunk_by(|one, other| one.team == other.team);
+    let share_of_team = equal_share(teams.clone().map(len_of).collect(), limit - limit / 8);
+    let mut undivided: Vec<_> = teams.map(|team| (team, share_of_team)).collect();
+    let mut displaced = Vec::new();
     while let Some((uses, share)) = undivided.pop() {
         let Some((first, last)) = uses.first().zip(uses.last()).filter(|_| len_of(uses) > share) else {
             continue;
@@ -80,10 +85,12 @@ mod tests {
     use super::*;
 
     fn displaced_of(names: &[String], limit: usize) -> Vec<usize> {
-        let uses = names
-            .iter()
-            .enumerate()
-            .map(|(value, name)| Use { name, len: 1, value });
+        let uses = names.iter().enumerate().map(|(value, name)| Use {
+            team: None,
+            name,
+            len: 1,
+            value,
+        });
         displaced(uses.collect(), limit)
     }
 
@@ -106,6 +113,23 @@ mod tests {
         let generated = (0..2_000_u32).map(|number| format!("{:08x}", number.wrapping_mul(0x9e37_79b9)));
         names.extend(generated.cycle().take(20_000));
         assert!(displaced_of(&names, 16_384)[0] >= 16);
+    }
+
+    #[test]
+    fn team_with_a_role_keeps_its_values_between_generated_names() {
+        let generated = (0..18_000_u32).map(|number| (None, format!("{:08x}", number.wrapping_mul(0x9e37_79b9))));
+        let names: Vec<_> = vec![(Some(1), "billing".to_owned()); 5_000]
+            .into_iter()
+            .chain(generated)
+            .collect();
+        let uses = names.iter().enumerate().map(|(value, (team, name))| Use {
+            team: *team,
+            name,
+            len: 1,
+            value,
+        });
+        let displaced = displaced(uses.collect(), 16_384);
+        assert!(displaced[0] >= 5_000 && names.len() - displaced.len() <= 16_384);
     }
 
     #[test]
