@@ -4,7 +4,7 @@
 pub(crate) const SMALL_ENTRY_LEN_MAX: usize = 64 << 10;
 
 /// The approximate size of an entry without its changes and its names.
-pub(crate) const ENTRY_OVERHEAD_LEN: usize = 200;
+const ENTRY_OVERHEAD_LEN: usize = 200;
 
 /// Three sizes in bytes, each of which can reach the limit.
 #[derive(Debug, Default)]

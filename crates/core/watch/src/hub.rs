@@ -493,7 +493,7 @@ impl Core {
         while self.ring.is_over_limit() || self.topics_len() > self.topics_len_max {
             if let Some((large, unlisted)) = self.ring.unlist_large() {
                 let topics = self.topics.covering(large.services.iter().map(|(service, _)| service));
-                let affected = topics.iter().filter(|topic| unlisted.resets.affect(&topic.watched));
+                let affected = topics.iter().filter(|topic| unlisted.affect(&topic.watched));
                 affected.for_each(|topic| topic.trim(large.revision));
                 continue;
             }

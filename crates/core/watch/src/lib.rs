@@ -37,6 +37,7 @@ mod subscription;
 mod tests;
 mod topic;
 mod topics;
+mod unlisted;
 mod written;
 
 pub use batch::{Batch, Format, Item, MessageChunks};

@@ -1,16 +1,11 @@
 //! The scopes in which an entry has changed more than it lists. One node can have any number of services.
 
-use std::mem;
-
-use quorate_model::{InstanceChange, ReadableServices, Resync, ServiceKey, VisibleTarget, WatchScope};
+use quorate_model::{InstanceChange, Resync, ServiceKey, VisibleTarget, WatchScope};
 
 use crate::selection;
 
 /// The services that are marked for proxies one by one. With more services, each proxy compares all its services.
 pub(crate) const COMPARED_MAX: usize = 1_024;
-
-/// The prefixes that replace a longer list of services in the history: more than the first characters of names.
-const PREFIXES_MAX: usize = 128;
 
 #[derive(Debug, Default)]
 pub(crate) struct Resets {
@@ -30,31 +25,6 @@ impl Resets {
         }
         resets.services.sort();
         resets
-    }
-
-    /// Replaces a long list of services with the longest prefixes of their names that fit into a short list.
-    pub(crate) fn abridged(mut self) -> Self {
-        if self.services.len() <= COMPARED_MAX {
-            return self;
-        }
-        let services = mem::take(&mut self.services);
-        let mut lens: Vec<_> = services.windows(2).map(|it| common_len(&it[0], &it[1])).collect();
-        let len_min = (*lens.select_nth_unstable(PREFIXES_MAX - 1).1).max(1);
-        for group in services.chunk_by(|key, next| common_len(key, next) >= len_min) {
-            let [first, .., last] = group else {
-                self.services.extend_from_slice(group);
-                continue;
-            };
-            let (namespace, prefix) = (
-                first.namespace.clone(),
-                &first.service.as_str()[..common_len(first, last)],
-            );
-            let scope = prefix
-                .parse()
-                .map(|it| Resync::Scope(WatchScope::Prefix(namespace, it)));
-            self.wider.push(scope.unwrap_or(Resync::All));
-        }
-        self
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -78,24 +48,9 @@ impl Resets {
 
     /// Whether a watcher needs the whole state.
     pub(crate) fn affect(&self, watched: &VisibleTarget) -> bool {
-        let is_readable = |resync: &Resync| match resync {
-            Resync::Scope(prefix @ WatchScope::Prefix(..)) => {
-                !matches!(watched.readable.within(prefix), ReadableServices::Matching(it) if it.is_empty())
-            }
-            Resync::Scope(_) | Resync::All => true,
-        };
-        self.wider
-            .iter()
-            .any(|it| it.touches(&watched.scope) && is_readable(it))
+        self.wider.iter().any(|it| it.touches(&watched.scope))
             || (!self.services.is_empty() && !selection::ranges(watched, &self.services, |key| key).is_empty())
     }
-}
-
-/// The length of the common prefix of two names in the same namespace. Names consist of ASCII characters.
-fn common_len(key: &ServiceKey, other: &ServiceKey) -> usize {
-    let pairs = key.service.as_str().bytes().zip(other.service.as_str().bytes());
-    let len = pairs.take_while(|(own, other)| own == other).count();
-    if key.namespace == other.namespace { len } else { 0 }
 }
 
 /// The scopes that stand in for sorted changes.
@@ -109,7 +64,7 @@ pub(crate) fn scopes_of<'a>(changes: impl Iterator<Item = &'a InstanceChange>) -
 
 #[cfg(test)]
 mod tests {
-    use quorate_model::Filter;
+    use quorate_model::{Filter, ReadableServices};
 
     use super::*;
 
@@ -118,40 +73,6 @@ mod tests {
             namespace: "default".parse().unwrap(),
             service: service.parse().unwrap(),
         }
-    }
-
-    #[test]
-    fn abridged_list_covers_its_services_and_spares_other_prefixes() {
-        let names = (0..3_000).flat_map(|number| [format!("team-a-{number}"), format!("team-c-{number}")]);
-        let keys: Vec<_> = names.chain(["team-b".to_owned()]).map(|name| key(&name)).collect();
-        let resets = Resets::new(
-            keys.iter()
-                .cloned()
-                .map(WatchScope::Service)
-                .map(Resync::Scope)
-                .collect(),
-        )
-        .abridged();
-        assert!(resets.scopes().count() <= PREFIXES_MAX);
-        let is_affected = |scope, readable: &str| {
-            let (filter, readable) = (
-                Filter::default(),
-                ReadableServices::matching([readable.parse().unwrap()]),
-            );
-            resets.affect(&VisibleTarget {
-                scope,
-                filter,
-                readable,
-            })
-        };
-        assert!(
-            keys.iter()
-                .all(|key| is_affected(WatchScope::Service(key.clone()), "*/*"))
-        );
-        assert!(!is_affected(WatchScope::Service(key("team-b-web")), "*/*"));
-        let of_namespace = ["default/team-b-*", "default/team-c-29*", "default/t*"]
-            .map(|readable| is_affected(WatchScope::Namespace(key("a").namespace), readable));
-        assert_eq!(of_namespace, [false, true, true]);
     }
 
     #[test]

@@ -2,8 +2,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
-    mem,
-    ops::Bound,
     sync::Arc,
 };
 
@@ -11,9 +9,11 @@ use quorate_model::{Changes, Epoch, Resync, Revision, ServiceKey, VisibleTarget,
 
 use crate::{
     Limits,
-    backlog::{ENTRY_OVERHEAD_LEN, SMALL_ENTRY_LEN_MAX},
+    backlog::SMALL_ENTRY_LEN_MAX,
     batch::{SharedChange, SharedGuardChange},
     resets::{self, Resets},
+    selection,
+    unlisted::Unlisted,
 };
 
 /// The most changes that are scanned for a watcher that resumes. Scanning delays new changes, and sending the whole
@@ -35,8 +35,6 @@ pub(crate) struct EntryChanges {
     pub(crate) resets: Resets,
     changes: usize,
     len: usize,
-    /// Whether the entry can still shrink, and has to do so before it displaces small entries.
-    is_large: bool,
 }
 
 /// The latest log entries with changes, limited by the number and size of their changes.
@@ -49,8 +47,10 @@ pub(crate) struct Ring {
     floor: Revision,
     entries: VecDeque<Arc<EntryChanges>>,
     by_service: BTreeMap<ServiceKey, VecDeque<Revision>>,
-    /// The revisions with changes that are not bound to a single service: guards and resets.
-    cross_service: VecDeque<Revision>,
+    /// The revisions with changes of guards.
+    with_guards: VecDeque<Revision>,
+    /// The resets of all entries, which the stored entries do not contain.
+    unlisted: Unlisted,
     /// The revisions of the large entries, with the size of their batches in the logs of topics.
     large: VecDeque<(Revision, usize)>,
     /// The changes and the size of the large entries, and the size of their batches.
@@ -61,7 +61,7 @@ pub(crate) struct Ring {
     len: usize,
 }
 
-/// The number of changes that an entry counts towards the limits. A long list of services is cheap.
+/// The number of changes in an entry. A long list of services is cheap.
 fn count(changes: &Changes) -> usize {
     changes.instances.len() + changes.guards.len() + changes.anew.len().min(resets::COMPARED_MAX)
 }
@@ -92,7 +92,6 @@ impl EntryChanges {
             resets,
             changes: count,
             len,
-            is_large: len > SMALL_ENTRY_LEN_MAX,
         }
     }
 
@@ -106,25 +105,23 @@ impl EntryChanges {
         self.len
     }
 
-    /// The same with the names of the services in place of their changes.
-    fn unlisted(&self) -> Self {
-        let services = self.services.iter().map(|(key, _)| WatchScope::Service(key.clone()));
-        let resets = Resets::new(services.map(Resync::Scope).chain(self.resets.scopes()).collect()).abridged();
-        let changes = self.guards.len() + resets.scopes().take(resets::COMPARED_MAX).count();
-        Self {
-            services: Vec::new(),
-            guards: self.guards.clone(),
-            len: ENTRY_OVERHEAD_LEN + resets.len(),
-            resets,
-            changes,
-            is_large: false,
-            ..*self
-        }
+    /// Whether the entry has to lose its changes before it displaces small entries.
+    fn is_large(&self) -> bool {
+        self.len > SMALL_ENTRY_LEN_MAX
     }
 
-    /// Returns whether there are changes other than those of instances.
-    fn is_cross_service(&self) -> bool {
-        !self.resets.is_empty() || !self.guards.is_empty()
+    /// The entry with only these instance changes, and without resets. None if nothing is left.
+    fn with_only(&self, services: &[(ServiceKey, Vec<Arc<SharedChange>>)]) -> Option<Arc<Self>> {
+        let changes = || services.iter().flat_map(|(_, changes)| changes);
+        let entry = Self {
+            services: services.to_vec(),
+            guards: self.guards.clone(),
+            resets: Resets::default(),
+            changes: changes().count() + self.guards.len(),
+            len: changes().map(|change| change.len()).sum(),
+            ..*self
+        };
+        (entry.changes > 0).then(|| Arc::new(entry))
     }
 }
 
@@ -139,7 +136,8 @@ impl Ring {
             floor: Revision::ZERO,
             entries: VecDeque::new(),
             by_service: BTreeMap::new(),
-            cross_service: VecDeque::new(),
+            with_guards: VecDeque::new(),
+            unlisted: Unlisted::default(),
             large: VecDeque::new(),
             large_changes: 0,
             large_len: 0,
@@ -163,15 +161,22 @@ impl Ring {
     }
 
     /// Adds an entry, whose batches take `batches_len` bytes in the logs of topics.
-    pub(crate) fn push(&mut self, entry: Arc<EntryChanges>, batches_len: usize) {
+    pub(crate) fn push(&mut self, mut entry: Arc<EntryChanges>, batches_len: usize) {
+        if !entry.resets.is_empty() {
+            self.unlisted.add(&entry.resets, entry.revision, self.floor);
+            let Some(listed) = entry.with_only(&entry.services) else {
+                return;
+            };
+            entry = listed;
+        }
         for (service, _) in &entry.services {
             let revisions = self.by_service.entry(service.clone()).or_default();
             revisions.push_back(entry.revision);
         }
-        if entry.is_cross_service() {
-            self.cross_service.push_back(entry.revision);
+        if !entry.guards.is_empty() {
+            self.with_guards.push_back(entry.revision);
         }
-        if entry.is_large {
+        if entry.is_large() {
             self.large.push_back((entry.revision, batches_len));
             self.large_batches_len += batches_len;
             self.large_changes += entry.changes;
@@ -196,8 +201,8 @@ impl Ring {
     }
 
     /// Drops the changes of the oldest large entry, unless the small entries have to give way. Returns the entry as it
-    /// was, and as it is now. Watchers of other services can still read and resume across it.
-    pub(crate) fn unlist_large(&mut self) -> Option<(Arc<EntryChanges>, Arc<EntryChanges>)> {
+    /// was, and its services. Watchers of other services can still read and resume across it.
+    pub(crate) fn unlist_large(&mut self) -> Option<(Arc<EntryChanges>, Resets)> {
         let exceeds_share = |len: usize, limit: usize| len > limit - limit / SMALL_ENTRIES_DIVISOR;
         if !exceeds_share(self.large_changes, self.changes_max)
             && !exceeds_share(self.large_len, self.len_max)
@@ -208,18 +213,18 @@ impl Ring {
         let (revision, batches_len) = self.large.pop_front()?;
         self.large_batches_len -= batches_len;
         let index = self.entries.partition_point(|entry| entry.revision < revision);
-        let entry = self.entries.get_mut(index)?;
-        let unlisted = Arc::new(entry.unlisted());
-        let large = mem::replace(entry, Arc::clone(&unlisted));
+        let large = self.entries.remove(index)?;
         self.unindex_services(&large);
-        if let Err(index) = self.cross_service.binary_search(&revision) {
-            self.cross_service.insert(index, revision);
+        (self.large_changes, self.large_len) = (self.large_changes - large.changes, self.large_len - large.len);
+        (self.changes, self.len) = (self.changes - large.changes, self.len - large.len);
+        if let Some(guards) = large.with_only(&[]) {
+            self.changes += guards.changes;
+            self.entries.insert(index, guards);
         }
-        self.large_changes -= large.changes;
-        self.large_len -= large.len;
-        self.changes = self.changes - large.changes + unlisted.changes;
-        self.len = self.len - large.len + unlisted.len;
-        Some((large, unlisted))
+        let services = large.services.iter().map(|(key, _)| WatchScope::Service(key.clone()));
+        let resets = Resets::new(services.map(Resync::Scope).collect());
+        self.unlisted.add(&resets, revision, self.floor);
+        Some((large, resets))
     }
 
     /// Removes and returns the oldest entry.
@@ -234,7 +239,8 @@ impl Ring {
         self.floor = floor;
         self.entries.clear();
         self.by_service.clear();
-        self.cross_service.clear();
+        self.with_guards.clear();
+        self.unlisted = Unlisted::default();
         self.large.clear();
         (self.changes, self.len) = (0, 0);
         (self.large_changes, self.large_len, self.large_batches_len) = (0, 0, 0);
@@ -248,25 +254,12 @@ impl Ring {
         from: Revision,
         to: Revision,
     ) -> Option<Vec<Arc<EntryChanges>>> {
-        let scope = &watched.scope;
-        if from < self.floor {
+        if from < self.floor || self.unlisted.affect(watched, from) {
             return None;
         }
         let at_most = |revisions| revisions_between(revisions, from, to).take(SCANNED_CHANGES_MAX + 1);
-        let mut revisions: BTreeSet<Revision> = at_most(&self.cross_service).collect();
-        let first = match scope {
-            WatchScope::Service(key) => key.clone(),
-            WatchScope::Prefix(namespace, _) | WatchScope::Namespace(namespace) => ServiceKey {
-                namespace: namespace.clone(),
-                service: quorate_model::ServiceName::lowest(),
-            },
-        };
-        let services = self.by_service.range((Bound::Included(first), Bound::Unbounded));
-        let services = services.take_while(|(key, _)| match scope {
-            WatchScope::Service(watched) => *key == watched,
-            WatchScope::Prefix(namespace, _) | WatchScope::Namespace(namespace) => key.namespace == *namespace,
-        });
-        for (_, changed_at) in services.filter(|(key, _)| scope.covers(key)) {
+        let mut revisions: BTreeSet<Revision> = at_most(&self.with_guards).collect();
+        for (_, changed_at) in selection::entries(watched, &self.by_service) {
             revisions.extend(at_most(changed_at));
             if revisions.len() > SCANNED_CHANGES_MAX {
                 break;
@@ -279,11 +272,13 @@ impl Ring {
             .iter()
             .filter_map(|revision| self.entry_at(*revision))
             .collect();
-        let listed = entries.iter().flat_map(|entry| &entry.services);
+        let listed = entries.iter().flat_map(|entry| {
+            let ranges = selection::ranges(watched, &entry.services, |(key, _)| key);
+            ranges.into_iter().flat_map(|range| &entry.services[range])
+        });
         let guards = entries.iter().map(|entry| entry.guards.len());
         let changes: usize = listed.map(|(_, changes)| changes.len()).chain(guards).sum();
-        let is_complete = changes <= SCANNED_CHANGES_MAX && !entries.iter().any(|entry| entry.resets.affect(watched));
-        is_complete.then_some(entries)
+        (changes <= SCANNED_CHANGES_MAX).then_some(entries)
     }
 
     fn entry_at(&self, revision: Revision) -> Option<Arc<EntryChanges>> {
@@ -299,10 +294,10 @@ impl Ring {
         self.changes -= entry.changes;
         self.len -= entry.len;
         self.unindex_services(entry);
-        if entry.is_cross_service() {
-            self.cross_service.pop_front();
+        if !entry.guards.is_empty() {
+            self.with_guards.pop_front();
         }
-        if entry.is_large
+        if entry.is_large()
             && let Some((_, batches_len)) = self.large.pop_front()
         {
             self.large_batches_len -= batches_len;

@@ -99,31 +99,65 @@ fn entries_beyond_the_history_displace_no_small_entry_of_another_service() {
 }
 
 #[test]
-fn entries_with_very_many_names_displace_no_small_entry_of_another_service() {
+fn entries_with_many_names_displace_no_small_entry_of_another_service() {
+    for count in [1_000, 5_000] {
+        let mut hub = TestHub::new(Limits {
+            ring_bytes_max: 300_000,
+            ring_changes_max: 10_000,
+            ..Limits::default()
+        });
+        hub.put("api", "a");
+        let services = (0..count).map(|number| service(&format!("web-{number}")));
+        let anew: Vec<_> = services.map(WatchScope::Service).map(Resync::Scope).collect();
+        for _ in 0..100 {
+            hub.revision += 1;
+            hub.feed(Changes {
+                anew: anew.clone(),
+                ..Changes::default()
+            });
+            hub.process();
+        }
+        assert!(hub.inner.status().kept_bytes <= 300_000);
+        let resets = ["api", "web-70000", "web-7"].map(|service| resets_on_resume(&hub, &one_service(service)));
+        assert_eq!(resets, [0, 0, 1]);
+    }
+}
+
+#[test]
+fn repeated_changes_of_many_small_services_displace_no_small_entry_of_another_service() {
     let mut hub = TestHub::new(Limits {
-        ring_bytes_max: 300_000,
+        ring_changes_max: 5_000,
         ..Limits::default()
     });
     hub.put("api", "a");
-    let services = (0..5_000).map(|number| key(&format!("web-{number}"), "a").service_key());
-    let anew: Vec<_> = services.map(WatchScope::Service).map(Resync::Scope).collect();
+    let keys = (1_000..2_000).map(|number| key(&format!("web-{number}"), "a"));
+    let large: Vec<_> = keys.map(|key| (key, Some(Availability::Enabled))).collect();
     for _ in 0..10 {
-        hub.revision += 1;
-        hub.feed(Changes {
-            anew: anew.clone(),
-            ..Changes::default()
-        });
+        hub.apply(&large);
         hub.process();
     }
-    assert!(hub.inner.status().kept_bytes <= 300_000);
-    let resets = ["api", "web-7"].map(|service| {
-        let session = hub.open_session(1);
-        session
-            .subscribe(subscription(1), &one_service(service), from(0))
-            .unwrap();
-        hub.receive(&session, &mut Cache::default()).len()
+    let resets = ["api", "web-1007"].map(|service| resets_on_resume(&hub, &one_service(service)));
+    assert_eq!(resets, [0, 1]);
+}
+
+#[test]
+fn unreadable_changes_do_not_prevent_resuming() {
+    let mut hub = TestHub::new(Limits::default());
+    hub.put("api", "a");
+    (0..17_000).for_each(|_| hub.put("web", "a"));
+    hub.process();
+    let resets = ["shop/api", "shop/web"].map(|pattern| {
+        let readable = ReadableServices::matching([pattern.parse().unwrap()]);
+        let namespace = watched(WatchScope::Namespace("shop".parse().unwrap()));
+        resets_on_resume(&hub, &VisibleTarget { readable, ..namespace })
     });
     assert_eq!(resets, [0, 1]);
+}
+
+fn resets_on_resume(hub: &TestHub, watched: &VisibleTarget) -> usize {
+    let session = hub.open_session(1);
+    session.subscribe(subscription(1), watched, from(0)).unwrap();
+    hub.receive(&session, &mut Cache::default()).len()
 }
 
 fn displaces_no_small_entry(limits: Limits) {

@@ -1,0 +1,168 @@
+//! The scopes whose changes the history lacks, each with its last such revision.
+//!
+//! They have a limit of their own, so that a team that keeps changing a large node displaces no changes of other teams.
+
+use std::{cmp::Reverse, mem};
+
+use quorate_model::{Resync, Revision, VisibleTarget, WatchScope};
+
+use crate::{resets::Resets, selection::start_of};
+
+/// The most scopes: less than 1 MiB, and about 1 ms to scan. Beyond it, prefixes replace similar names.
+const SCOPES_MAX: usize = 16_384;
+
+#[derive(Debug, Default)]
+pub(crate) struct Unlisted {
+    /// Sorted by their start, and unique.
+    scopes: Vec<(WatchScope, Revision)>,
+    /// The last revision that lacks changes of any service.
+    everywhere: Revision,
+}
+
+impl Unlisted {
+    /// Records the resets of an entry. No watcher resumes from a revision before `floor`.
+    pub(crate) fn add(&mut self, resets: &Resets, revision: Revision, floor: Revision) {
+        self.scopes.retain(|(_, last)| *last > floor);
+        for resync in resets.scopes() {
+            match resync {
+                Resync::Scope(scope) => self.scopes.push((scope, revision)),
+                Resync::All => self.everywhere = self.everywhere.max(revision),
+            }
+        }
+        // The stable sort merges sorted runs in linear time.
+        self.scopes.sort_by(|one, other| order(one).cmp(&order(other)));
+        self.scopes.dedup_by(|(next, _), (scope, _)| next == scope);
+        if self.scopes.len() > SCOPES_MAX {
+            self.abridge();
+        }
+    }
+
+    /// Whether a watcher that resumes from a revision may miss changes.
+    pub(crate) fn affect(&self, watched: &VisibleTarget, from: Revision) -> bool {
+        let (namespace, name) = start_of(&watched.scope);
+        let starting_at = |name| {
+            let first = self.scopes.partition_point(|(it, _)| start_of(it) < (namespace, name));
+            self.scopes[first..].iter()
+        };
+        // A service and a prefix can have the same start.
+        let wider = (0..=name.len()).flat_map(|len| starting_at(&name[..len]).take(2));
+        let within = starting_at(name).take_while(|(it, _)| it.overlaps(&watched.scope));
+        let is_watched = |scope: &WatchScope| match scope {
+            WatchScope::Service(key) => watched.covers(key),
+            WatchScope::Prefix(_, prefix) => {
+                scope.overlaps(&watched.scope) && watched.readable.overlaps(namespace, prefix.as_str())
+            }
+            WatchScope::Namespace(other) => other == namespace,
+        };
+        self.everywhere > from || (wider.chain(within)).any(|(scope, last)| *last > from && is_watched(scope))
+    }
+
+    /// Replaces the most similar names with their common prefixes, until half of the limit is free.
+    fn abridge(&mut self) {
+        let scopes = mem::take(&mut self.scopes);
+        let mut lens: Vec<_> = scopes.windows(2).map(|it| common_len(&it[0].0, &it[1].0)).collect();
+        let len_min = (*lens.select_nth_unstable(SCOPES_MAX / 2).1).max(1);
+        for group in scopes.chunk_by(|(one, _), (next, _)| common_len(one, next) >= len_min) {
+            let [(first, _), .., (last, _)] = group else {
+                self.scopes.extend_from_slice(group);
+                continue;
+            };
+            let (namespace, name) = start_of(first);
+            let scope = match name[..common_len(first, last)].parse() {
+                Ok(prefix) => WatchScope::Prefix(namespace.clone(), prefix),
+                Err(_) => WatchScope::Namespace(namespace.clone()),
+            };
+            self.scopes
+                .extend(group.iter().map(|it| it.1).max().map(|at| (scope, at)));
+        }
+        // Only with hundreds of namespaces.
+        if self.scopes.len() > SCOPES_MAX {
+            let revisions = mem::take(&mut self.scopes).into_iter().map(|(_, last)| last);
+            self.everywhere = revisions.fold(self.everywhere, Revision::max);
+        }
+    }
+}
+
+/// The newest revision of a scope comes first.
+fn order((scope, revision): &(WatchScope, Revision)) -> impl Ord {
+    (
+        start_of(scope),
+        matches!(scope, WatchScope::Service(_)),
+        Reverse(*revision),
+    )
+}
+
+/// The length of the common prefix of two names in the same namespace. Names consist of ASCII characters.
+fn common_len(one: &WatchScope, other: &WatchScope) -> usize {
+    let pairs = start_of(one).1.bytes().zip(start_of(other).1.bytes());
+    let len = pairs.take_while(|(one, other)| one == other).count();
+    if one.namespace() == other.namespace() { len } else { 0 }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_model::{Filter, ReadableServices, ServiceKey};
+
+    use super::*;
+
+    fn service(namespace: &str, name: &str) -> WatchScope {
+        WatchScope::Service(ServiceKey {
+            namespace: namespace.parse().unwrap(),
+            service: name.parse().unwrap(),
+        })
+    }
+
+    fn add(unlisted: &mut Unlisted, scopes: &[WatchScope], revision: u64) {
+        let resets = Resets::new(scopes.iter().cloned().map(Resync::Scope).collect());
+        unlisted.add(&resets, Revision::new(revision), Revision::ZERO);
+        assert!(unlisted.scopes.len() <= SCOPES_MAX);
+    }
+
+    fn is_affected(unlisted: &Unlisted, scope: &WatchScope, readable: &str, from: u64) -> bool {
+        let watched = VisibleTarget {
+            scope: scope.clone(),
+            filter: Filter::default(),
+            readable: ReadableServices::matching([readable.parse().unwrap()]),
+        };
+        unlisted.affect(&watched, Revision::new(from))
+    }
+
+    #[test]
+    fn scope_has_its_last_revision() {
+        let (mut unlisted, [web, api]) = (Unlisted::default(), ["web", "api"].map(|it| service("shop", it)));
+        add(&mut unlisted, &[web.clone(), api.clone()], 7);
+        // A large entry loses its changes after later entries have arrived.
+        add(&mut unlisted, std::slice::from_ref(&web), 5);
+        add(&mut unlisted, std::slice::from_ref(&api), 9);
+        add(&mut unlisted, &[WatchScope::Namespace(web.namespace().clone())], 3);
+        let first_complete = |scope| (0..).find(|from| !is_affected(&unlisted, scope, "*/*", *from));
+        let others = [service("shop", "we"), service("shop", "web2"), service("lab", "web")];
+        assert_eq!([&web, &api].map(first_complete), [Some(7), Some(9)]);
+        assert_eq!(others.each_ref().map(first_complete), [Some(3), Some(3), Some(0)]);
+    }
+
+    #[test]
+    fn prefixes_cover_their_services_and_spare_other_names() {
+        let generated = (0..40_000_u32).map(|number| format!("{:08x}", number.wrapping_mul(0x9e37_79b9)));
+        let scopes: Vec<_> = generated.map(|name| service("shop", &name)).collect();
+        let mut unlisted = Unlisted::default();
+        (1..=3).for_each(|revision| add(&mut unlisted, &scopes, revision));
+        assert!(scopes.iter().all(|it| is_affected(&unlisted, it, "*/*", 2)));
+        assert!(!is_affected(&unlisted, &service("shop", "billing"), "*/*", 0));
+        let namespace = WatchScope::Namespace("shop".parse().unwrap());
+        let readable = ["shop/bill*", "shop/b*", "shop/9e3779b9", "lab/*"];
+        let affected = readable.map(|it| is_affected(&unlisted, &namespace, it, 2));
+        assert_eq!(affected, [false, true, true, false]);
+    }
+
+    #[test]
+    fn too_many_namespaces_affect_all_watchers() {
+        let scopes: Vec<_> = (0..=SCOPES_MAX).map(|it| service(&format!("n{it}"), "web")).collect();
+        let mut unlisted = Unlisted::default();
+        add(&mut unlisted, &scopes, 5);
+        assert_eq!(
+            [4, 5].map(|from| is_affected(&unlisted, &scopes[7], "*/*", from)),
+            [true, false]
+        );
+    }
+}
