@@ -2,7 +2,13 @@
 
 mod leader_requests;
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use quorate_model::Clock;
 use tokio::{
@@ -33,6 +39,7 @@ pub(crate) struct Readiness {
     fresh_as_of: watch::Sender<Option<Duration>>,
     /// The index that has to catch up before the member becomes ready.
     index: Option<mpsc::Sender<Preparation>>,
+    is_preparing: Arc<AtomicBool>,
 }
 
 // === impl Readiness ===
@@ -47,6 +54,11 @@ impl Readiness {
 
     pub(crate) fn is_ready(&self) -> bool {
         *self.ready.borrow()
+    }
+
+    /// Whether only the index keeps this member from being ready.
+    pub(crate) fn is_preparing(&self) -> bool {
+        self.is_preparing.load(Ordering::Relaxed)
     }
 
     pub(crate) fn subscribe(&self) -> watch::Receiver<bool> {
@@ -67,7 +79,9 @@ impl Readiness {
             let _ = timeout(UNMEASURED_MAX, measured.changed()).await;
             let mut fresh_as_of = *measured.borrow_and_update();
             if !self.is_ready() && is_fresh(fresh_as_of, clock.now()) {
+                self.is_preparing.store(true, Ordering::Relaxed);
                 let _ = timeout(PREPARATION_MAX, self.prepare_index()).await;
+                self.is_preparing.store(false, Ordering::Relaxed);
                 fresh_as_of = *measured.borrow_and_update();
             }
             self.update(fresh_as_of, clock.now());
@@ -143,13 +157,13 @@ mod tests {
             measure_for(Duration::ZERO).await;
             let preparation = preparations.recv().await;
             measure_for(PREPARATION_MAX * 9 / 10).await;
-            assert!(!readiness.is_ready());
+            assert!(readiness.is_preparing() && !readiness.is_ready());
 
             let _unfinished = preparation.filter(|_| !has_caught_up);
             measure_for(PREPARATION_MAX / 20).await;
             assert_eq!(readiness.is_ready(), has_caught_up);
             measure_for(PREPARATION_MAX / 10).await;
-            assert!(readiness.is_ready());
+            assert!(readiness.is_ready() && !readiness.is_preparing());
         }
     }
 

@@ -157,7 +157,7 @@ impl Registry {
         urgent_reader.start_meter(&readiness, &urgent_tasks, &tasks);
         let membership = Membership::new(consensus.clone(), connector, Arc::clone(&clock));
         membership.start(reader.clone(), parts.replace_after, &tasks);
-        let lessor = Lessor::start(consensus.clone(), urgent_reader, Arc::clone(&clock), &urgent_tasks);
+        let lessor = Lessor::start(&consensus, urgent_reader, &readiness, &clock, &urgent_tasks);
         start_leader_failover(consensus.clone(), &urgent_tasks);
         tasks.spawn("hub", TaskPolicy::Essential, consensus.hub().clone().run());
         expiry::start(consensus.identity().member_id, consensus.clone(), &tasks);

@@ -1,6 +1,6 @@
 //! A token for one service neither disturbs nor observes others through the Consul API.
 
-use quorate_tests::READY_WITHIN;
+use quorate_tests::{READY_WITHIN, eventually};
 use serde_json::json;
 
 use super::{ADMIN_TOKEN, Fixture};
@@ -131,20 +131,11 @@ async fn updated_lists_of_restricted_tokens_equal_newly_rendered_ones() {
 async fn writes_have_their_usual_results_while_a_restarted_member_fills_its_index() {
     // A member that starts from a snapshot compares all services, in the order of their names.
     let fixture = Fixture::enforcing("snapshot_every_entries = 100").await;
-    let register = |service: &str, address: &str| {
-        let endpoints = json!([{"address": address, "port": 80}]);
-        json!({"register": {"service": service, "id": "0", "endpoints": endpoints}})
-    };
     let nodes = fixture.token("nodes", &["register consul/nodes"]).await;
     let reader = fixture.token("reader", &["read default/*"]).await;
     let [admin, nodes, reader] = [ADMIN_TOKEN, &nodes, &reader].map(|token| fixture.consul().with_token(token));
     put_ok(&admin, "/v1/agent/service/register", json!({"Name": "z-agent"})).await;
-    let others = (0..30_000).map(|number| register(&format!("a-{number}"), "10.0.0.1"));
-    let items: Vec<_> = [register("z-native", "10.0.0.2")].into_iter().chain(others).collect();
-    for items in items.chunks(250) {
-        let batch = json!({"items": items}).to_string();
-        fixture.admin().send("POST", "/v1/batch", batch).await.ok();
-    }
+    register_many_services(&fixture, 30_000).await;
     fixture.member().restart();
     admin.wait_listening(READY_WITHIN).await;
 
@@ -155,4 +146,39 @@ async fn writes_have_their_usual_results_while_a_restarted_member_fills_its_inde
     );
     assert_eq!([failed.0, removed.0], [200, 403], "{failed:?} {removed:?}");
     assert_eq!(admin.get("/v1/health/service/z-native?passing").await.ok(), json!([]));
+}
+
+#[tokio::test]
+#[ignore = "long: clusters"]
+async fn short_ttl_outlasts_the_time_in_which_a_restarted_member_fills_its_index() {
+    let fixture = Fixture::enforcing("snapshot_every_entries = 100").await;
+    register_many_services(&fixture, 100_000).await;
+    let admin = fixture.consul().with_token(ADMIN_TOKEN);
+    let service = json!({"Name": "z-agent", "Check": {"TTL": "2s", "Status": "passing"}});
+    put_ok(&admin, "/v1/agent/service/register", service).await;
+    fixture.member().restart();
+    admin.wait_listening(READY_WITHIN).await;
+
+    // Behind a balancer, the first report follows the readiness.
+    eventually(READY_WITHIN, "the member is ready", async || {
+        let status = fixture.http().get("/readyz").await.status;
+        if status == 200 { Ok(()) } else { Err(status) }
+    })
+    .await;
+    let passing = admin.get("/v1/health/service/z-agent?passing").await.ok();
+    assert_eq!(passing.as_array().unwrap().len(), 1);
+}
+
+/// Registers `z-native` on the node `10.0.0.2`, and services that an index compares before it on another node.
+async fn register_many_services(fixture: &Fixture, count: usize) {
+    let register = |service: &str, address: &str| {
+        let endpoints = json!([{"address": address, "port": 80}]);
+        json!({"register": {"service": service, "id": "0", "endpoints": endpoints}})
+    };
+    let others = (0..count).map(|number| register(&format!("a-{number}"), "10.0.0.1"));
+    let items: Vec<_> = [register("z-native", "10.0.0.2")].into_iter().chain(others).collect();
+    for items in items.chunks(250) {
+        let batch = json!({"items": items}).to_string();
+        fixture.admin().send("POST", "/v1/batch", batch).await.ok();
+    }
 }

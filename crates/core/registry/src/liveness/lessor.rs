@@ -45,7 +45,7 @@ use tokio::{
     time::{Instant, MissedTickBehavior, interval, sleep, timeout_at},
 };
 
-use crate::{Error, Share, TaskPolicy, Tasks, deadline::Deadline, read::Reader};
+use crate::{Error, Share, TaskPolicy, Tasks, deadline::Deadline, read::Reader, readiness::Readiness};
 use renewal_batcher::RenewalBatcher;
 use table::{ClassifiedLeases, LeaseTable};
 
@@ -121,7 +121,13 @@ struct Shared {
 impl Lessor {
     /// Starts the tasks that advance the lease clock, batch renewals, and do the work of the leader. They run on the
     /// raft runtime, where client load does not delay them.
-    pub(crate) fn start(consensus: Consensus, reader: Reader<Consensus>, clock: Arc<dyn Clock>, tasks: &Tasks) -> Self {
+    pub(crate) fn start(
+        consensus: &Consensus,
+        reader: Reader<Consensus>,
+        readiness: &Readiness,
+        clock: &Arc<dyn Clock>,
+        tasks: &Tasks,
+    ) -> Self {
         let table = LeaseTable::new(clock.now());
         let shared = Arc::new(Shared {
             load_changes: table.load_changes(),
@@ -142,16 +148,16 @@ impl Lessor {
                 "quorate_lease_resets_total",
                 "Times that the member, as a new leader, restarted the TTL of all leases",
             ),
-            consensus,
+            consensus: consensus.clone(),
             reader,
-            clock,
+            clock: Arc::clone(clock),
         });
         let batcher = renewal_batcher::start(Arc::clone(&shared), tasks);
         let lessor = Self { shared, batcher };
         tasks.spawn(
             "lease-clock",
             TaskPolicy::Essential,
-            run_lease_clock(Arc::clone(&lessor.shared)),
+            run_lease_clock(Arc::clone(&lessor.shared), readiness.clone()),
         );
         tasks.spawn("lessor", TaskPolicy::Essential, run_leader_terms(lessor.clone()));
         lessor
@@ -471,12 +477,13 @@ fn index_of(leases: &[(LeaseId, Option<Load>)], id: LeaseId) -> Option<usize> {
 }
 
 /// Advances the lease clock and processes due leases. Never returns.
-async fn run_lease_clock(shared: Arc<Shared>) {
+async fn run_lease_clock(shared: Arc<Shared>, readiness: Readiness) {
     let mut ticks = interval(lease_clock::TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        let mut confirmed = shared.reader.fresh_as_of();
+        // During a preparation, balancers send no renewals, and reports to the Consul API wait for its index.
+        let mut confirmed = shared.reader.fresh_as_of().filter(|_| !readiness.is_preparing());
         let now = shared.clock.now();
         if shared.consensus.own_leadership().is_some() {
             // A leader confirms itself on its own connections, while renewals arrive on those of other members.

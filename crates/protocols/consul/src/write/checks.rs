@@ -98,8 +98,14 @@ pub(crate) async fn update(call: Arc<Call>) -> Result<(), Refusal> {
 
 async fn report(call: &Call, verdict: Verdict, output: &str) -> Result<(), Refusal> {
     let renewal = async {
-        sleep(EARLY_RENEWAL_DELAY).await;
-        let _report_has_the_result = Box::pin(renew_early(call, output)).await;
+        loop {
+            sleep(EARLY_RENEWAL_DELAY).await;
+            let _report_has_the_result = Box::pin(renew_early(call, output)).await;
+            // The comparison of a very large node can take longer than a TTL. Repetitions would worsen an overload.
+            if !call.shared.index.entries().has_outdated_services() {
+                break;
+            }
+        }
         pending().await
     };
     tokio::select! {

@@ -1,7 +1,8 @@
 //! The clock for the TTL of leases.
 //!
-//! It advances with the clock of this member, except while no lease can be renewed: while the process is suspended, and
-//! while no quorum confirms a leader. All deadlines of this member use it, so that a pause delays all of them equally.
+//! It advances with the clock of this member, except while no lease can be renewed: while the process is suspended,
+//! while no quorum confirms a leader, and while the readiness waits for an index. All deadlines of this member use it, so
+//! that a pause delays all of them equally.
 
 use std::time::Duration;
 
