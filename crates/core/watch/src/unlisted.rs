@@ -135,7 +135,7 @@ mod tests {
         add(&mut unlisted, std::slice::from_ref(&web), 5);
         add(&mut unlisted, std::slice::from_ref(&api), 9);
         add(&mut unlisted, &[WatchScope::Namespace(web.namespace().clone())], 3);
-        let first_complete = |scope| (0..).find(|from| !is_affected(&unlisted, scope, "*/*", *from));
+        let first_complete = |scope| (0..10).find(|from| !is_affected(&unlisted, scope, "*/*", *from));
         let others = [service("shop", "we"), service("shop", "web2"), service("lab", "web")];
         assert_eq!([&web, &api].map(first_complete), [Some(7), Some(9)]);
         assert_eq!(others.each_ref().map(first_complete), [Some(3), Some(3), Some(0)]);
