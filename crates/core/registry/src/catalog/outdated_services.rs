@@ -43,12 +43,10 @@ pub enum Turn<S, R> {
     Respond(oneshot::Sender<R>),
 }
 
-/// The services that a request has not passed yet. It passes each service once for each pattern, so further changes
-/// cannot starve it.
+/// The services that a request has not passed yet. It passes each service once, so further changes cannot starve it.
 #[derive(Debug)]
 enum Progress {
-    /// One selection for each pattern, and the position in the last selection. A token can have hundreds of patterns.
-    From(Bound<ServiceKey>, Vec<ReadableServices>),
+    From(Bound<ServiceKey>, ReadableServices),
     Keys(Vec<ServiceKey>),
 }
 
@@ -111,7 +109,7 @@ impl<S, R> OutdatedServices<S, R> {
         state: &ReadableCatalog,
     ) -> Option<oneshot::Sender<R>> {
         let mut progress = match needed.named {
-            None => Progress::From(Bound::Unbounded, by_pattern(needed.among)),
+            None => Progress::From(Bound::Unbounded, needed.among),
             Some(named) => {
                 let spellings = named.iter().flat_map(|key| self.spellings(key));
                 Progress::Keys(spellings.filter(|key| needed.among.contains(key)).cloned().collect())
@@ -161,14 +159,6 @@ impl<S, R> OutdatedServices<S, R> {
     }
 }
 
-fn by_pattern(services: ReadableServices) -> Vec<ReadableServices> {
-    let ReadableServices::Matching(patterns) = &services else {
-        return vec![services];
-    };
-    let patterns = patterns.iter().rev().cloned();
-    patterns.map(|pattern| ReadableServices::matching([pattern])).collect()
-}
-
 fn cost(state: &ReadableCatalog, key: &ServiceKey) -> u64 {
     state.state.service(key).map_or(1, |it| it.instances().len() as u64)
 }
@@ -179,17 +169,13 @@ impl Progress {
     /// The next outdated service. The cost does not depend on the services of other callers.
     fn peek<S>(&mut self, outdated: &BTreeMap<ServiceKey, S>) -> Option<ServiceKey> {
         match self {
-            Self::From(from, selections) => loop {
+            Self::From(from, among) => {
                 let next = |bound| {
                     let bound = if bound == Bound::Unbounded { from.clone() } else { bound };
                     Some(outdated.range((bound, Bound::Unbounded)).next()?.0.clone())
                 };
-                if let Some(found) = selections.last()?.select(next).next() {
-                    return Some(found);
-                }
-                selections.pop();
-                *from = Bound::Unbounded;
-            },
+                among.select(next).next()
+            }
             Self::Keys(keys) => {
                 while keys.pop_if(|key| !outdated.contains_key(key)).is_some() {}
                 keys.last().cloned()

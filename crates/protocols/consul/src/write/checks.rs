@@ -3,8 +3,9 @@
 use std::{future::pending, sync::Arc, time::Duration};
 
 use quorate_consul_mapping::attributes::{self, Attributes, ServiceId};
+use quorate_gateway::{Error, Reason};
 use quorate_model::{CheckName, ResolvedInstance, Verdict};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::{
     plan::{Plan, execute},
@@ -97,9 +98,15 @@ pub(crate) async fn update(call: Arc<Call>) -> Result<(), Refusal> {
 }
 
 async fn report(call: &Call, verdict: Verdict, output: &str) -> Result<(), Refusal> {
+    // Each renewal restarts the deadline of the call, and the sender of the report may be dead by now.
+    let until = Instant::now() + call.admitted.next_step();
     let renewal = async {
         loop {
             sleep(EARLY_RENEWAL_DELAY).await;
+            if Instant::now() >= until {
+                let text = "the report was in progress at its deadline: repeat it";
+                return Err(Error::new(Reason::OutcomeUnknown, text).into());
+            }
             let _report_has_the_result = Box::pin(renew_early(call, output)).await;
             // The comparison of a very large node can take longer than a TTL. Repetitions would worsen an overload.
             if !call.shared.index.entries().has_outdated_services() {
@@ -111,7 +118,7 @@ async fn report(call: &Call, verdict: Verdict, output: &str) -> Result<(), Refus
     tokio::select! {
         biased;
         result = execute(call, |plan| plan_report(plan, verdict, output)) => result,
-        never = renewal, if verdict == Verdict::Passing => never,
+        late = renewal, if verdict == Verdict::Passing => late,
     }
 }
 

@@ -93,6 +93,17 @@ fn services_that_keep_changing_starve_neither_requests_nor_other_services() {
 }
 
 #[test]
+fn request_with_overlapping_patterns_passes_each_service_once() {
+    let mut queue = Queue::of(&["abc"]);
+    let _request = queue.wait("a* ab* abc", None);
+    let turns = [(); 2].map(|()| {
+        queue.add(&["abc"]);
+        queue.turn().unwrap()
+    });
+    assert_eq!(turns, ["abc", "respond"]);
+}
+
+#[test]
 fn small_services_overtake_a_large_service_without_starving_it() {
     let mut queue = Queue::of(&["web"]);
     let mut requests = vec![queue.wait("web", None)];
