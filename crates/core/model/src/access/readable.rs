@@ -160,7 +160,10 @@ impl ReadableServices {
             WatchScope::Prefix(namespace, prefix) => pattern.overlaps(namespace, prefix.as_str()),
             WatchScope::Namespace(namespace) => pattern.reaches(namespace),
         };
-        Self::Matching(patterns.iter().filter(is_relevant).cloned().collect())
+        // Each search of the result would otherwise be repeated for each prefix of the namespace.
+        let namespace = ServicePattern::of_scope(&WatchScope::Namespace(scope.namespace().clone()));
+        let relevant = patterns.iter().filter(is_relevant);
+        Self::matching(relevant.filter_map(|it| it.intersection(&namespace)))
     }
 }
 
@@ -220,6 +223,7 @@ mod tests {
         let one = readable(&["shop/a", "lab/b", "lab/*"]).within(&namespace);
         assert_eq!(one, readable(&["shop/a"]));
         assert_eq!(one, readable(&["shop/a", "shop/a", "x/y"]).within(&namespace));
+        assert_eq!(one, readable(&["*/a", "sh*/a"]).within(&namespace));
         assert_ne!(one, readable(&["shop/b"]).within(&namespace));
         let some = readable(&["shop/payments", "shop/a", "shop/b*", "lab/*"]).within(&prefix);
         assert_eq!(some, readable(&["shop/payments"]));
