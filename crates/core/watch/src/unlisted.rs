@@ -8,7 +8,7 @@ use quorate_model::{Resync, Revision, VisibleTarget, WatchScope};
 
 use crate::{resets::Resets, selection::start_of};
 
-/// The most scopes: less than 1 MiB, and about 1 ms to scan. Beyond it, prefixes replace similar names.
+/// The most scopes: less than 1 MiB, and a few milliseconds to scan. Beyond it, prefixes replace similar names.
 const SCOPES_MAX: usize = 16_384;
 
 #[derive(Debug, Default)]
@@ -61,21 +61,21 @@ impl Unlisted {
     fn abridge(&mut self) {
         let scopes = mem::take(&mut self.scopes);
         let mut lens: Vec<_> = scopes.windows(2).map(|it| common_len(&it[0].0, &it[1].0)).collect();
-        let len_min = (*lens.select_nth_unstable(SCOPES_MAX / 2).1).max(1);
+        let len_min = (*lens.select_nth_unstable(SCOPES_MAX / 2).1).max(Some(0));
         for group in scopes.chunk_by(|(one, _), (next, _)| common_len(one, next) >= len_min) {
             let [(first, _), .., (last, _)] = group else {
                 self.scopes.extend_from_slice(group);
                 continue;
             };
             let (namespace, name) = start_of(first);
-            let scope = match name[..common_len(first, last)].parse() {
+            let scope = match name[..common_len(first, last).unwrap_or(0)].parse() {
                 Ok(prefix) => WatchScope::Prefix(namespace.clone(), prefix),
                 Err(_) => WatchScope::Namespace(namespace.clone()),
             };
             self.scopes
                 .extend(group.iter().map(|it| it.1).max().map(|at| (scope, at)));
         }
-        // Only with hundreds of namespaces.
+        // Only with more namespaces than the limit.
         if self.scopes.len() > SCOPES_MAX {
             let revisions = mem::take(&mut self.scopes).into_iter().map(|(_, last)| last);
             self.everywhere = revisions.fold(self.everywhere, Revision::max);
@@ -92,11 +92,11 @@ fn order((scope, revision): &(WatchScope, Revision)) -> impl Ord {
     )
 }
 
-/// The length of the common prefix of two names in the same namespace. Names consist of ASCII characters.
-fn common_len(one: &WatchScope, other: &WatchScope) -> usize {
+/// The length of the common prefix of two names, if they have the same namespace. Names consist of ASCII characters.
+fn common_len(one: &WatchScope, other: &WatchScope) -> Option<usize> {
     let pairs = start_of(one).1.bytes().zip(start_of(other).1.bytes());
     let len = pairs.take_while(|(one, other)| one == other).count();
-    if one.namespace() == other.namespace() { len } else { 0 }
+    (one.namespace() == other.namespace()).then_some(len)
 }
 
 #[cfg(test)]
@@ -153,6 +153,16 @@ mod tests {
         let readable = ["shop/bill*", "shop/b*", "shop/9e3779b9", "lab/*"];
         let affected = readable.map(|it| is_affected(&unlisted, &namespace, it, 2));
         assert_eq!(affected, [false, true, true, false]);
+    }
+
+    #[test]
+    fn short_names_in_many_namespaces_spare_other_namespaces() {
+        let names = (0..1_000).flat_map(|number| ('a'..='z').map(move |name| (format!("n{number}"), name.to_string())));
+        let scopes: Vec<_> = names.map(|(namespace, name)| service(&namespace, &name)).collect();
+        let mut unlisted = Unlisted::default();
+        add(&mut unlisted, &scopes, 5);
+        assert!(scopes.iter().all(|it| is_affected(&unlisted, it, "*/*", 4)));
+        assert!(!is_affected(&unlisted, &service("shop", "a"), "*/*", 4));
     }
 
     #[test]
