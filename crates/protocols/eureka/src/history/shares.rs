@@ -9,8 +9,11 @@ use std::cmp::Reverse;
 /// Names share a smaller part of the limit by service, because further division would lose most of that part to rounding.
 const PARTS_MAX: usize = 256;
 
+/// A quarter of the limit is divided regardless of teams, because a neighbour can have a role for each of its services.
+const BY_NAME_DIVISOR: usize = 4;
+
 /// Something that a service retains.
-#[derive(Debug)]
+#[derive(Debug, Clone, Copy)]
 pub(super) struct Use<'a, T> {
     pub(super) team: Option<u64>,
     pub(super) name: &'a str,
@@ -21,10 +24,21 @@ pub(super) struct Use<'a, T> {
 /// The values to drop when `limit` is exceeded, sorted. Lower values are older. An eighth of the limit becomes free, so
 /// that this is rare.
 pub(super) fn displaced<T: Copy + Ord>(mut uses: Vec<Use<'_, T>>, limit: usize) -> Vec<T> {
-    uses.sort_unstable_by_key(|it| (it.team, it.name, Reverse(it.value)));
-    let teams = uses.chunk_by(|one, other| one.team == other.team);
-    let share_of_team = equal_share(teams.clone().map(len_of).collect(), limit - limit / 8);
-    let mut undivided: Vec<_> = teams.map(|team| (team, share_of_team)).collect();
+    let retained = limit - limit / 8;
+    uses.sort_unstable_by_key(|it| (it.name, Reverse(it.value)));
+    let mut rest = divide(vec![(&uses, retained / BY_NAME_DIVISOR)], limit);
+    let left = retained - (len_of(&uses) - len_of(&rest));
+    rest.sort_unstable_by_key(|it| (it.team, it.name, Reverse(it.value)));
+    let teams = rest.chunk_by(|one, other| one.team == other.team);
+    let share_of_team = equal_share(teams.clone().map(len_of).collect(), left);
+    let displaced = divide(teams.map(|team| (team, share_of_team)).collect(), limit);
+    let mut values: Vec<_> = displaced.into_iter().map(|it| it.value).collect();
+    values.sort_unstable();
+    values
+}
+
+/// Divides the share of each sorted group among its names, and returns the uses that do not fit.
+fn divide<'a, T: Copy + Ord>(mut undivided: Vec<(&[Use<'a, T>], usize)>, limit: usize) -> Vec<Use<'a, T>> {
     let mut displaced = Vec::new();
     while let Some((uses, share)) = undivided.pop() {
         let Some((first, last)) = uses.first().zip(uses.last()).filter(|_| len_of(uses) > share) else {
@@ -43,12 +57,11 @@ pub(super) fn displaced<T: Copy + Ord>(mut uses: Vec<Use<'_, T>>, limit: usize) 
             undivided.extend(excessive.into_iter().map(|branch| (branch, share_of_branch)));
         }
     }
-    displaced.sort_unstable();
     displaced
 }
 
-/// The values that do not fit if the services take turns, each with its newest value first.
-fn beyond_share<T: Copy + Ord>(branches: &[&[Use<'_, T>]], share: usize) -> Vec<T> {
+/// The uses that do not fit if the services take turns, each with its newest value first.
+fn beyond_share<'a, T: Copy + Ord>(branches: &[&[Use<'a, T>]], share: usize) -> Vec<Use<'a, T>> {
     let services = branches
         .iter()
         .flat_map(|it| it.chunk_by(|one, other| one.name == other.name));
@@ -59,7 +72,7 @@ fn beyond_share<T: Copy + Ord>(branches: &[&[Use<'_, T>]], share: usize) -> Vec<
         len += it.len;
         len <= share
     });
-    beyond.map(|(_, it)| it.value).collect()
+    beyond.map(|(_, it)| *it).collect()
 }
 
 fn len_of<T>(uses: &[Use<'_, T>]) -> usize {
@@ -130,6 +143,22 @@ mod tests {
         });
         let displaced = displaced(uses.collect(), 16_384);
         assert!(displaced[0] >= 5_000 && names.len() - displaced.len() <= 16_384);
+    }
+
+    #[test]
+    fn prefix_keeps_its_values_beside_a_role_for_each_service() {
+        let flood = (1..=300).map(|team| (team, format!("a-{team}"))).cycle().take(18_000);
+        let names: Vec<_> = vec![(0, "billing".to_owned()); 1_000]
+            .into_iter()
+            .chain(flood)
+            .collect();
+        let uses = names.iter().enumerate().map(|(value, (team, name))| Use {
+            team: Some(*team),
+            name,
+            len: 1,
+            value,
+        });
+        assert!(displaced(uses.collect(), 16_384)[0] >= 1_000);
     }
 
     #[test]
