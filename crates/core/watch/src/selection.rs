@@ -21,7 +21,8 @@ pub(crate) fn start_of(scope: &WatchScope) -> (&NamespaceName, &str) {
 
 /// The positions of the watched services, in ascending ranges that are not empty and do not overlap.
 pub(crate) fn ranges<T>(watched: &VisibleTarget, sorted: &[T], key: impl Fn(&T) -> &ServiceKey) -> Vec<Range<usize>> {
-    if matches!(&watched.readable, ReadableServices::Matching(patterns) if patterns.len() > sorted.len()) {
+    // Searching the patterns for a service costs about twice as much as searching the services for a pattern.
+    if matches!(&watched.readable, ReadableServices::Matching(patterns) if patterns.len() > 2 * sorted.len()) {
         let positions = (0..sorted.len()).filter(|it| watched.covers(key(&sorted[*it])));
         return positions.map(|it| it..it + 1).collect();
     }
