@@ -225,42 +225,49 @@ async fn healthy_cluster_continues_when_a_peer_bootstraps_another() {
 async fn copied_data_directory_is_rejected_whichever_process_starts_first() {
     let cluster = Cluster::start(3).await;
     let (original, other) = (cluster.member(2), cluster.member(3));
+    let copy_data = || {
+        fs::remove_dir_all(other.data()).unwrap();
+        let directories = [original.data(), other.data()];
+        assert!(
+            Command::new("cp")
+                .arg("-a")
+                .args(directories)
+                .status()
+                .unwrap()
+                .success()
+        );
+    };
+    // The write needs the acknowledgement of the running process, so the data of the stopped process lacks an entry.
+    let assert_rejected = async |stopped: &Member, running: &Member| {
+        let client = cluster.member(1).client();
+        eventually(SETTLED_WITHIN, "a write succeeds", async || {
+            let (service, id) = (service("s"), id(&stopped.number().to_string()));
+            let written = client.register(&service, &id, registration(parts(80))).await;
+            written.map_err(|error| error.to_string())
+        })
+        .await;
+        stopped.start();
+        assert_eq!(stopped.wait_for_exit().await, Some(1));
+        let log = stopped.log();
+        let [running, own] = [running, stopped].map(|member| member.addresses().peer);
+        let phrases = [format!("another process at {running}"), format!("this one at {own}")];
+        assert!(phrases.iter().all(|phrase| log.contains(phrase)), "{log}");
+    };
     other.terminate().await;
-    fs::remove_dir_all(other.data()).unwrap();
     // A running member renames files, which makes `cp` fail.
     original.pause_and_wait().await;
-    let directories = [original.data(), other.data()];
-    assert!(
-        Command::new("cp")
-            .arg("-a")
-            .args(directories)
-            .status()
-            .unwrap()
-            .success()
-    );
+    copy_data();
     original.resume();
-    other.start();
-    assert_eq!(other.wait_for_exit().await, Some(1));
-    let own = other.addresses().peer.to_string();
-    let log = other.log();
-    assert!(
-        log.contains(&format!("another process at {}", original.addresses().peer)) && log.contains(&own),
-        "{log}"
-    );
+    assert_rejected(other, original).await;
 
     // Now the copy starts while the original is down, and contacts the other members.
     original.terminate().await;
+    copy_data();
     other.start();
     eventually(SETTLED_WITHIN, "the copy is ready", async || {
         let response = other.status().await.map_err(|error| error.to_string())?;
         ensure(response.value.ready, format!("{response:?}"))
     })
     .await;
-    original.start();
-    assert_eq!(original.wait_for_exit().await, Some(1));
-    assert!(
-        original.log().contains(&format!("another process at {own}")),
-        "{}",
-        original.log()
-    );
+    assert_rejected(original, other).await;
 }

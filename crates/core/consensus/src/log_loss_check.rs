@@ -57,15 +57,15 @@ pub(crate) async fn check(
         .get(&own.member_id.get())
         .map(|info| info.peer_address.clone());
     let mut addresses: Vec<MemberAddress> = recorded.into_iter().collect();
+    let mut loss = None;
     for (id, response) in recall_all(own, process, &stored, connector).await {
         match response {
             Ok(RecallReport {
                 acknowledged,
                 last_address,
             }) => {
-                if let Some(lost_entry) = acknowledged.filter(|acked| acked.is_lost(stored.last, stored.term)) {
-                    return Err(lost(own, &stored, id, &lost_entry));
-                }
+                let lost_entry = acknowledged.filter(|acked| acked.is_lost(stored.last, stored.term));
+                loss = loss.or_else(|| lost_entry.map(|entry| lost(own, &stored, id, &entry)));
                 addresses.extend(last_address.filter(|address| !addresses.contains(address)));
             }
             Err(error) => {
@@ -73,7 +73,9 @@ pub(crate) async fn check(
             }
         }
     }
-    refuse_second_process(own, process, &addresses, connector).await
+    // A copy lacks the entries that the other process has acknowledged. The advice for a loss would replace that process.
+    refuse_second_process(own, process, &addresses, connector).await?;
+    loss.map_or(Ok(()), Err)
 }
 
 /// Sends a recall request to the members at their recorded addresses, and to the other configured peers: members may
