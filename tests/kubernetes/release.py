@@ -234,6 +234,13 @@ class Release:
         assert len(found) == 1, f"several clusters: {found}"
         return found.pop()
 
+    def stop_pods(self, *ordinals: int) -> None:
+        """Deletes pods, and returns when their successors exist, whose start the test delays."""
+        old = {ordinal: self.pod(ordinal) for ordinal in ordinals}
+        # kubectl waits by name, and can wait forever for the deletion of a successor.
+        self._test.shell(f"kubectl delete --wait=false {' '.join(f'pod/{pod.name}' for pod in old.values())}")
+        eventually("new pods", lambda: all(self.pod(n) is not old[n] for n in ordinals))
+
     def delete_pods(self, *ordinals: int, with_volumes: bool = False) -> None:
         """Returns when their successors have started."""
         old = {ordinal: self.pod(ordinal) for ordinal in ordinals}

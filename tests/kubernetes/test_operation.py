@@ -151,7 +151,7 @@ class Operation(release.Namespace):
             self.step("5 to 3 is refused", 5, restarts=True),
             release.node.holding("start", self.namespace, "quorate-1"),
         ):
-            self.shell("kubectl delete pod quorate-1")
+            cluster.stop_pods(1)
             self.assertIn("quorate-shrink", self.refused(f"{UPGRADE} --set replicas=3 --timeout 10m"))
             self.assertIn("(quorate-1) does not respond", self.shell("kubectl logs job/quorate-shrink"))
             self.assertEqual(self.get("statefulset/quorate")["spec"]["replicas"], 5)

@@ -71,7 +71,7 @@ class Releases(release.Namespace):
         eventually("DNS", lambda: all(resolves(address, port, "web.service.quorate") for address in addresses))
 
         with release.node.holding("start", self.namespace, "quorate-1", "quorate-2"):
-            self.shell("kubectl delete pod quorate-1 quorate-2")
+            cluster.stop_pods(1, 2)
             eventually("no ready member", lambda: self.endpoints("quorate", "client")[0] == [])
             survivor = cluster.pod(0).address
             self.assertEqual(self.endpoints("quorate-xds", "grpc-xds"), ([survivor], 7300))
