@@ -2,6 +2,7 @@
 //! has read. If one of them fails, the handler runs again.
 
 pub(crate) mod checks;
+mod early_renewal;
 mod edit;
 pub(crate) mod external;
 pub(crate) mod maintenance;

@@ -1,13 +1,13 @@
 //! `/v1/agent/check`: adds and removes checks, and records the results of TTL checks.
 
-use std::{future::pending, sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use quorate_consul_mapping::attributes::{self, Attributes, ServiceId};
 use quorate_gateway::{Error, Reason};
 use quorate_model::{CheckName, ResolvedInstance, Verdict};
-use tokio::time::{Instant, sleep};
 
 use super::{
+    early_renewal,
     plan::{Plan, execute},
     store::has_result,
 };
@@ -18,9 +18,6 @@ use crate::{
     refusal::Refusal,
     request::check::{CheckDefinition, parse_status},
 };
-
-/// How long a passing report waits for a current state before it renews its leases. Below the timeouts of clients.
-const EARLY_RENEWAL_DELAY: Duration = Duration::from_millis(500);
 
 /// Adds a check to a service or to the node of the client.
 pub(crate) async fn register(call: Arc<Call>) -> Result<(), Refusal> {
@@ -98,32 +95,22 @@ pub(crate) async fn update(call: Arc<Call>) -> Result<(), Refusal> {
 }
 
 async fn report(call: &Call, verdict: Verdict, output: &str) -> Result<(), Refusal> {
-    // Each renewal restarts the deadline of the call, and the sender of the report may be dead by now.
-    let until = Instant::now() + call.admitted.next_step();
-    let renewal = async {
-        loop {
-            sleep(EARLY_RENEWAL_DELAY).await;
-            if Instant::now() >= until {
-                let text = "the report was in progress at its deadline: repeat it";
-                return Err(Error::new(Reason::OutcomeUnknown, text).into());
-            }
-            let _report_has_the_result = Box::pin(renew_early(call, output)).await;
-            // The comparison of a very large node can take longer than a TTL. Repetitions would worsen an overload.
-            if !call.shared.index.entries().has_outdated_services() {
-                break;
-            }
-        }
-        pending().await
-    };
+    // If the renewal fails, the report has the result.
+    let renew = || async { Box::pin(renew_early(call, output)).await.unwrap_or(false) };
+    let is_comparing = || call.shared.index.entries().has_outdated_services();
     tokio::select! {
         biased;
         result = execute(call, |plan| plan_report(plan, verdict, output)) => result,
-        late = renewal, if verdict == Verdict::Passing => late,
+        () = early_renewal::until_too_old(renew, is_comparing), if verdict == Verdict::Passing => {
+            let text = "the TTL was renewed, but this member is busy with a large change: repeat the report";
+            Err(Error::new(Reason::OutcomeUnknown, text).into())
+        }
     }
 }
 
-/// Keeps a passing check from expiring while this member is behind, for example with the writes of other callers.
-async fn renew_early(call: &Call, output: &str) -> Result<(), Refusal> {
+/// Renews a passing check while this member is behind, for example with the writes of other callers. Returns `false` if
+/// the report needs a log entry.
+async fn renew_early(call: &Call, output: &str) -> Result<bool, Refusal> {
     let plan = Plan::new(call, call.view()?, false);
     plan_report(plan, Verdict::Passing, output)
         .await?

@@ -196,12 +196,13 @@ impl<'a> Plan<'a> {
         Ok(())
     }
 
-    /// Renews the leases of a plan without changes. The view of such a plan may be outdated.
-    pub(super) async fn commit_renewals(self) -> Result<(), Refusal> {
-        if self.is_atomic() && self.batch.mutations().next().is_none() {
+    /// Renews the leases of a plan without changes, and returns whether it was such a plan. Its view may be outdated.
+    pub(super) async fn commit_renewals(self) -> Result<bool, Refusal> {
+        let only_renews = self.is_atomic() && self.batch.mutations().next().is_none();
+        if only_renews {
             self.commit().await?;
         }
-        Ok(())
+        Ok(only_renews)
     }
 
     /// Writes the changes, if there are any, and renews the leases. Returns whether the request is complete.
