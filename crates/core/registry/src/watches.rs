@@ -19,8 +19,8 @@ use std::{
 
 use quorate_consensus::Consensus;
 use quorate_model::{
-    Clock, ClusterAction, Epoch, Permission, ReadableServices, ResetReason, ResumePoint, Revision, ServicePattern,
-    SessionId, SubscriptionId, VisibleTarget, WatchScope, WatchTarget,
+    Clock, ClusterAction, Epoch, Permission, ResetReason, ResumePoint, Revision, ServicePattern, SessionId,
+    SubscriptionId, VisibleTarget, WatchScope, WatchTarget,
 };
 use quorate_watch::{
     AckBeyondSent, Batch, Delivery, Hub, Mirror, MirrorSubscription, SessionUpdate, SnapshotRequest, StateSnapshot,
@@ -291,7 +291,7 @@ impl WatchStream {
         let (from, (epoch, _)) = (start?, self.hub.position());
         let may_have_more = self.access.caller().access_rules().is_some_and(|at| from.revision < at)
             && from.epoch.is_none_or(|own| own == epoch)
-            && watched.readable.within(&watched.scope) != ReadableServices::All;
+            && !watched.readable.covers(&watched.scope);
         if may_have_more { Err(ResetReason::New) } else { Ok(from) }
     }
 

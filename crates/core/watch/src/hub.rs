@@ -280,7 +280,7 @@ impl Hub {
         let subscribers = core.subscribers(&services, scope);
         let closing = core.closing.clone();
         let is_affected = |it: &WatchedScope| it.scope.overlaps(&services) && scope.concerns(it);
-        let may_read = |it: &ReadableServices| it.within(&services).reaches(services.namespace());
+        let may_read = |it: &ReadableServices| it.touches(&services);
         let absent = core.disconnected.lagging(is_affected, may_read, revision, now);
         drop(core);
         let sessions = least_acknowledged(&subscribers).filter(|(session, _)| !closing.contains(&session.number));

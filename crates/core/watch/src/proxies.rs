@@ -231,8 +231,8 @@ impl Proxies {
             WatchScope::Namespace(namespace) => WatchScope::Namespace(lowered(namespace)),
         };
         let missing = self.copies().missing.lagging(&scope);
-        let (mut table, nothing) = (self.table(), ReadableServices::matching([]));
-        let may_read = |it: &ReadableServices| it.within(&scope) != nothing;
+        let mut table = self.table();
+        let may_read = |it: &ReadableServices| it.touches(&scope);
         let absent = table
             .disconnected
             .lagging(|key| scope.covers(key), may_read, revision, now);
@@ -248,7 +248,7 @@ impl Proxies {
                     acknowledged.extend(proxy.watcher.session);
                 }
                 // A stream whose client reads nothing is not polled, and does not notice the loss of its permissions.
-                Some(confirmed) if proxy.access.readable().within(written) != nothing => {
+                Some(confirmed) if proxy.access.readable().touches(written) => {
                     let has_message = proxy.is_rejecting && status.lagging.len() < REJECTIONS_MAX;
                     let rejection = proxy.last_rejection.as_ref().filter(|_| has_message);
                     status.lagging.push(LaggingSession {

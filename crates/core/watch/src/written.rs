@@ -50,7 +50,7 @@ impl WrittenScope {
     /// Whether the write can be visible in a subscription to its services.
     pub(crate) fn concerns(&self, watched: &WatchedScope) -> bool {
         match self {
-            Self::Services(scope) => watched.readable.within(scope).reaches(scope.namespace()),
+            Self::Services(scope) => watched.readable.touches(scope),
             Self::Copies(service) => !watched.excludes_copies && watched.readable.contains(service),
             Self::Keys(_) => false,
         }

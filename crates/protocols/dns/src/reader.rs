@@ -410,7 +410,7 @@ impl<'a> Reader<'a> {
             self.catalog.readable(),
             WatchScope::Namespace(attributes::SERVICES.clone()),
         );
-        readable.contains(&attributes::records()) || readable.within(&services) == ReadableServices::All
+        readable.contains(&attributes::records()) || readable.covers(&services)
     }
 
     fn spend(&mut self, work: usize) -> Option<()> {

@@ -139,31 +139,42 @@ impl ReadableServices {
         }
     }
 
+    /// Whether all services of a scope are readable.
+    #[doc(hidden)]
+    pub fn covers(&self, scope: &WatchScope) -> bool {
+        self.any(|pattern| match scope {
+            WatchScope::Service(key) => pattern.matches(key),
+            WatchScope::Prefix(namespace, prefix) => pattern.covers(namespace, prefix.as_str()),
+            WatchScope::Namespace(namespace) => pattern.covers(namespace, ""),
+        })
+    }
+
+    /// Whether any service of a scope is readable, or would be if it existed.
+    #[doc(hidden)]
+    pub fn touches(&self, scope: &WatchScope) -> bool {
+        self.any(|pattern| touches(pattern, scope))
+    }
+
     /// The same as far as it matters for `scope`: `All` if the whole scope is readable, and without patterns that
     /// match none of its services. So watchers with different roles share updates if they see the same.
     #[must_use]
     pub fn within(&self, scope: &WatchScope) -> Self {
-        let Self::Matching(patterns) = self else {
-            return Self::All;
-        };
-        let is_covered = |pattern: &ServicePattern| match scope {
-            WatchScope::Service(key) => pattern.matches(key),
-            WatchScope::Prefix(namespace, prefix) => pattern.covers(namespace, prefix.as_str()),
-            WatchScope::Namespace(namespace) => pattern.covers(namespace, ""),
-        };
-        if patterns.iter().any(is_covered) {
-            return Self::All;
-        }
-        let is_relevant = |pattern: &&ServicePattern| match scope {
-            // Otherwise the service would be covered.
-            WatchScope::Service(_) => false,
-            WatchScope::Prefix(namespace, prefix) => pattern.overlaps(namespace, prefix.as_str()),
-            WatchScope::Namespace(namespace) => pattern.reaches(namespace),
+        let patterns = match self {
+            Self::Matching(patterns) if !self.covers(scope) => patterns,
+            Self::Matching(_) | Self::All => return Self::All,
         };
         // Each search of the result would otherwise be repeated for each prefix of the namespace.
         let namespace = ServicePattern::of_scope(&WatchScope::Namespace(scope.namespace().clone()));
-        let relevant = patterns.iter().filter(is_relevant);
+        let relevant = patterns.iter().filter(|it| touches(it, scope));
         Self::matching(relevant.filter_map(|it| it.intersection(&namespace)))
+    }
+}
+
+fn touches(pattern: &ServicePattern, scope: &WatchScope) -> bool {
+    match scope {
+        WatchScope::Service(key) => pattern.matches(key),
+        WatchScope::Prefix(namespace, prefix) => pattern.overlaps(namespace, prefix.as_str()),
+        WatchScope::Namespace(namespace) => pattern.reaches(namespace),
     }
 }
 
@@ -177,9 +188,7 @@ impl VisibleTarget {
     pub fn new(target: WatchTarget, readable: &ReadableServices) -> Self {
         let WatchTarget { scope, filter } = target;
         let namespace = WatchScope::Namespace(scope.namespace().clone());
-        let covered = [&namespace, &scope]
-            .into_iter()
-            .find(|scope| readable.within(scope) == ReadableServices::All);
+        let covered = [&namespace, &scope].into_iter().find(|scope| readable.covers(scope));
         let readable = match covered {
             Some(covered) if *readable != ReadableServices::All => {
                 ReadableServices::matching([ServicePattern::of_scope(covered)])

@@ -43,8 +43,7 @@ impl Lookups {
             None => *lookup.scope.namespace() == query.namespace,
         });
         let selected = in_scope.into_iter().filter(|Counted { lookup, .. }| {
-            operable.within(&lookup.scope).reaches(&query.namespace)
-                && withdrawn.as_ref().is_none_or(|it| it.affects(&lookup.versions))
+            operable.touches(&lookup.scope) && withdrawn.as_ref().is_none_or(|it| it.affects(&lookup.versions))
         });
         let mut page = Page::new(query.page.size);
         let records = selected.map(|counted| record(counted, state));

@@ -107,7 +107,7 @@ impl Mirror {
     }
 
     pub(super) fn copies(&self, scope: &WatchScope) -> bool {
-        *scope.namespace() == self.namespace && self.readable.within(scope).reaches(&self.namespace)
+        *scope.namespace() == self.namespace && self.readable.touches(scope)
     }
 
     /// Differs for other permissions, so that a client cannot narrow the record of another one.

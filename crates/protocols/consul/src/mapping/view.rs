@@ -8,7 +8,7 @@ use quorate_consul_mapping::{
     discovery, names,
 };
 use quorate_model::{
-    Availability, Instance, InstanceKey, ReadableServices, ResolvedInstance, ServiceKey, WatchScope,
+    Availability, Instance, InstanceKey, ResolvedInstance, ServiceKey, WatchScope,
     traffic::{HEALTH_KEY, Impairment, NodeHealth, WEIGHTS_KEY},
 };
 use quorate_registry::ReadableCatalog;
@@ -120,7 +120,7 @@ impl View {
     pub(crate) fn visible_node<'a>(&self, name: &str, instances: impl IntoIterator<Item = &'a InstanceKey>) -> Node {
         let mut node = self.node(name);
         let only_reads = |key| !self.may_change(key) && self.0.readable().contains(&InstanceKey::service_key(key));
-        let reads_all = || self.0.readable().within(&WatchScope::Namespace(SERVICES.clone())) == ReadableServices::All;
+        let reads_all = || self.0.readable().covers(&WatchScope::Namespace(SERVICES.clone()));
         if self.record(name).is_none()
             || reads_all()
             || self.has_readable_record(name)

@@ -6,7 +6,7 @@ use quorate_consul_mapping::{
     attributes::{NODES, SERVICES, ServiceId},
     names,
 };
-use quorate_model::{InstanceKey, ReadableServices, ResolvedInstance, Revision, ServiceKey, WatchScope};
+use quorate_model::{InstanceKey, ResolvedInstance, Revision, ServiceKey, WatchScope};
 use serde_json::Value as Json;
 
 use super::{
@@ -166,7 +166,7 @@ impl List {
 /// services that the client may register, which the index does not follow: see [`View::visible_node`].
 fn has_independent_parts(view: &View) -> bool {
     let scope = WatchScope::Namespace(SERVICES.clone());
-    view.0.readable().within(&scope) == ReadableServices::All || !view.0.may_register_any()
+    view.0.readable().covers(&scope) || !view.0.may_register_any()
 }
 
 // === impl Renderer ===
