@@ -15,6 +15,8 @@ const SCOPES_MAX: usize = 16_384;
 pub(crate) struct Unlisted {
     /// Sorted by their start, and unique.
     scopes: Vec<(WatchScope, Revision)>,
+    /// The prefix of the namespaces that did not fit, and their last revision.
+    namespaces: Option<(String, Revision)>,
     /// The last revision that lacks changes of any service.
     everywhere: Revision,
 }
@@ -23,6 +25,7 @@ impl Unlisted {
     /// Records the resets of an entry. No watcher resumes from a revision before `floor`.
     pub(crate) fn add(&mut self, resets: &Resets, revision: Revision, floor: Revision) {
         self.scopes.retain(|(_, last)| *last > floor);
+        self.namespaces.take_if(|(_, last)| *last <= floor);
         for resync in resets.scopes() {
             match resync {
                 Resync::Scope(scope) => self.scopes.push((scope, revision)),
@@ -54,7 +57,11 @@ impl Unlisted {
             }
             WatchScope::Namespace(other) => other == namespace,
         };
-        self.everywhere > from || (wider.chain(within)).any(|(scope, last)| *last > from && is_watched(scope))
+        let has_namespace =
+            |(prefix, last): &(String, Revision)| *last > from && namespace.as_str().starts_with(prefix);
+        self.everywhere > from
+            || self.namespaces.as_ref().is_some_and(has_namespace)
+            || (wider.chain(within)).any(|(scope, last)| *last > from && is_watched(scope))
     }
 
     /// Replaces the most similar names with their common prefixes, until half of the limit is free.
@@ -62,7 +69,13 @@ impl Unlisted {
         let scopes = mem::take(&mut self.scopes);
         let mut lens: Vec<_> = scopes.windows(2).map(|it| common_len(&it[0].0, &it[1].0)).collect();
         let len_min = (*lens.select_nth_unstable(SCOPES_MAX / 2).1).max(Some(0));
-        for group in scopes.chunk_by(|(one, _), (next, _)| common_len(one, next) >= len_min) {
+        // Names without a common prefix become their namespace, but only in the namespaces that need the most room.
+        let size_min = if len_min == Some(0) { crowded_size(&scopes) } else { 0 };
+        let groups = by_namespace(&scopes).flat_map(|of_namespace| {
+            let is_crowded = of_namespace.len() >= size_min;
+            of_namespace.chunk_by(move |(one, _), (next, _)| is_crowded && common_len(one, next) >= len_min)
+        });
+        for group in groups {
             let [(first, _), .., (last, _)] = group else {
                 self.scopes.extend_from_slice(group);
                 continue;
@@ -75,12 +88,42 @@ impl Unlisted {
             self.scopes
                 .extend(group.iter().map(|it| it.1).max().map(|at| (scope, at)));
         }
-        // Only with more namespaces than the limit.
         if self.scopes.len() > SCOPES_MAX {
-            let revisions = mem::take(&mut self.scopes).into_iter().map(|(_, last)| last);
-            self.everywhere = revisions.fold(self.everywhere, Revision::max);
+            self.abridge_namespaces();
         }
     }
+
+    /// Replaces the most similar namespaces with their common prefix, until half of the limit is free.
+    fn abridge_namespaces(&mut self) {
+        let count = self.scopes.len() - SCOPES_MAX / 2;
+        let name = |index: usize| self.scopes[index].0.namespace().as_str();
+        let lens =
+            (0..=self.scopes.len() - count).map(|first| (prefix_len(name(first), name(first + count - 1)), first));
+        let (len, first) = lens.max().unwrap_or_default();
+        let mut prefix = name(first)[..len].to_owned();
+        let mut revisions: Vec<_> = self.scopes.drain(first..first + count).map(|it| it.1).collect();
+        if let Some((earlier, revision)) = self.namespaces.take() {
+            prefix.truncate(prefix_len(&prefix, &earlier));
+            revisions.push(revision);
+        }
+        self.namespaces = revisions.into_iter().max().map(|last| (prefix, last));
+    }
+}
+
+fn by_namespace(scopes: &[(WatchScope, Revision)]) -> impl Iterator<Item = &[(WatchScope, Revision)]> {
+    scopes.chunk_by(|(one, _), (next, _)| one.namespace() == next.namespace())
+}
+
+/// The number of scopes from which a namespace has to become one scope, so that half of the limit is free.
+fn crowded_size(scopes: &[(WatchScope, Revision)]) -> usize {
+    let mut sizes: Vec<_> = by_namespace(scopes).map(<[_]>::len).collect();
+    sizes.sort_unstable();
+    let mut remaining = scopes.len();
+    let enough = sizes.into_iter().rev().find(|size| {
+        remaining -= size - 1;
+        remaining <= SCOPES_MAX / 2
+    });
+    enough.unwrap_or(0)
 }
 
 /// The newest revision of a scope comes first.
@@ -92,11 +135,15 @@ fn order((scope, revision): &(WatchScope, Revision)) -> impl Ord {
     )
 }
 
-/// The length of the common prefix of two names, if they have the same namespace. Names consist of ASCII characters.
+/// The length of the common prefix of two names, if they have the same namespace.
 fn common_len(one: &WatchScope, other: &WatchScope) -> Option<usize> {
-    let pairs = start_of(one).1.bytes().zip(start_of(other).1.bytes());
-    let len = pairs.take_while(|(one, other)| one == other).count();
-    (one.namespace() == other.namespace()).then_some(len)
+    (one.namespace() == other.namespace()).then(|| prefix_len(start_of(one).1, start_of(other).1))
+}
+
+/// Names consist of ASCII characters.
+fn prefix_len(one: &str, other: &str) -> usize {
+    let pairs = one.bytes().zip(other.bytes());
+    pairs.take_while(|(one, other)| one == other).count()
 }
 
 #[cfg(test)]
@@ -166,13 +213,26 @@ mod tests {
     }
 
     #[test]
-    fn too_many_namespaces_affect_all_watchers() {
-        let scopes: Vec<_> = (0..=SCOPES_MAX).map(|it| service(&format!("n{it}"), "web")).collect();
+    fn namespace_with_few_scopes_keeps_its_names() {
+        let names = (0..1_000).flat_map(|number| ('a'..='z').map(move |name| (format!("n{number}"), name.to_string())));
+        let mut scopes: Vec<_> = names.map(|(namespace, name)| service(&namespace, &name)).collect();
+        scopes.extend(["api", "zoo"].map(|name| service("shop", name)));
         let mut unlisted = Unlisted::default();
         add(&mut unlisted, &scopes, 5);
-        assert_eq!(
-            [4, 5].map(|from| is_affected(&unlisted, &scopes[7], "*/*", from)),
-            [true, false]
-        );
+        let affected = ["api", "web", "zoo"].map(|name| is_affected(&unlisted, &service("shop", name), "*/*", 4));
+        assert_eq!(affected, [true, false, true]);
+    }
+
+    #[test]
+    fn too_many_namespaces_affect_only_the_namespaces_with_their_prefix() {
+        let mut scopes: Vec<_> = (0..=SCOPES_MAX).map(|it| service(&format!("n{it}"), "web")).collect();
+        scopes.extend(["lab", "shop"].map(|namespace| service(namespace, "api")));
+        let mut unlisted = Unlisted::default();
+        for revision in [5, 6] {
+            add(&mut unlisted, &scopes, revision);
+            assert!(scopes.iter().all(|it| is_affected(&unlisted, it, "*/*", revision - 1)));
+            assert!(!scopes.iter().any(|it| is_affected(&unlisted, it, "*/*", revision)));
+            assert!(!is_affected(&unlisted, &service("shop", "web"), "*/*", 0));
+        }
     }
 }
