@@ -10,6 +10,7 @@
 use std::{
     collections::{BTreeMap, HashMap},
     future::poll_fn,
+    mem,
     pin::Pin,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
@@ -30,6 +31,10 @@ const ROUND_TIME: Duration = Duration::from_millis(10);
 
 /// The same while several callers have requests. Requests of one caller wait for one to two rounds of the others.
 const SHARED_ROUND_TIME: Duration = Duration::from_micros(200);
+
+/// Other work of this length between two rounds, such as a large change of an index, gives the urgent accounts a round of
+/// half that length. Otherwise, one caller that keeps causing such work would make the leases of other callers lapse.
+const INTERRUPTION_MIN: Duration = Duration::from_millis(2);
 
 /// How long short rounds continue after several callers had requests.
 const SHARED_TIME: Duration = Duration::from_secs(10);
@@ -69,6 +74,8 @@ struct State {
     share: i64,
     /// When several callers had requests last.
     shared_at: Option<Duration>,
+    /// The start of this round plus the time of its handlers. Other work has taken the time since then.
+    accounted_until: Duration,
 }
 
 #[derive(Debug, Default)]
@@ -139,8 +146,10 @@ impl Turns {
 
     /// Deducts processor time from the budget of an account.
     pub(crate) fn charge(&self, account: Account, time: Duration) {
+        let mut state = self.state();
+        state.accounted_until += time;
         let time = nanos(time.max(POLL_TIME_MIN));
-        if let Some(account) = self.state().accounts.get_mut(&account) {
+        if let Some(account) = state.accounts.get_mut(&account) {
             account.budget -= time;
             account.poll_time = match account.poll_time {
                 0 => time,
@@ -196,6 +205,7 @@ impl State {
         }
         let is_shared = self.shared_at.is_some_and(|at| now.saturating_sub(at) < SHARED_TIME);
         let time = nanos(if is_shared { SHARED_ROUND_TIME } else { ROUND_TIME } * threads);
+        let interruption = now.saturating_sub(mem::replace(&mut self.accounted_until, now));
         let waiting = self.accounts.values().filter(|account| !account.waiting.is_empty());
         let (count, highest_budget) = waiting.fold((0, i64::MIN), |(count, highest), account| {
             (count + 1, highest.max(account.budget))
@@ -210,8 +220,16 @@ impl State {
         // At least one handler can run after each round.
         let added = self.share.max(1 - highest_budget);
         let mut wakers = Vec::new();
-        for account in self.accounts.values_mut() {
+        let extra = if interruption < INTERRUPTION_MIN {
+            0
+        } else {
+            nanos((interruption / 2).min(ROUND_TIME)) / count
+        };
+        for (key, account) in &mut self.accounts {
             account.budget = (account.budget + added).min(self.share);
+            if key.is_urgent && !account.waiting.is_empty() {
+                account.budget += extra;
+            }
             account.wake(&mut wakers);
         }
         // The budget of a caller that has used it up must not start anew with its next request.

@@ -70,7 +70,7 @@ impl TestTurns {
     /// ran.
     fn poll(&self, requests: &mut Vec<BoxFuture<'static, ()>>) -> Vec<u64> {
         requests.retain_mut(|request| request.now_or_never().is_none());
-        std::mem::take(&mut self.log.lock().unwrap())
+        mem::take(&mut self.log.lock().unwrap())
     }
 
     fn start_round(&self) {
@@ -123,6 +123,27 @@ fn cheap_requests_do_not_let_many_expensive_requests_run_in_one_round() {
     while !requests.is_empty() {
         test.start_round();
         assert_eq!(test.poll(&mut requests).len(), 1);
+    }
+}
+
+#[test]
+fn renewals_get_half_the_time_of_other_work_between_two_rounds() {
+    let test = TestTurns::new();
+    let urgent = Account {
+        is_urgent: true,
+        ..account(2)
+    };
+    let accounts = (0..1_000).flat_map(|_| [account(1), urgent]);
+    let mut requests: Vec<_> = accounts.map(|it| test.request_with(it, 20, ready(()))).collect();
+    test.poll(&mut requests);
+    for (other_micros, expected) in [(1_000, [5, 5]), (8_000, [5, 105]), (0, [5, 5]), (1_000_000, [5, 255])] {
+        test.clock.0.fetch_add(other_micros, Ordering::Relaxed);
+        test.start_round();
+        let callers = test.poll(&mut requests);
+        assert_eq!(
+            [1, 2].map(|caller| callers.iter().filter(|it| **it == caller).count()),
+            expected
+        );
     }
 }
 
