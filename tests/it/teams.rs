@@ -17,6 +17,7 @@ mod member;
 mod neighbour;
 mod stored;
 mod streams;
+mod zone_overrides;
 
 use std::{cell::Cell, env, fs, net::SocketAddr};
 

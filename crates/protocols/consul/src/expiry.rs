@@ -6,8 +6,8 @@
 
 use std::time::Duration;
 
-use quorate_model::{CheckOutput, Consistency, InstanceKey, Permission, ReadableServices, Verdict};
-use quorate_registry::{Caller, CallerRegistry, Credential, Error, NeededServices, Registry, RequestSource};
+use quorate_model::{CheckOutput, Consistency, InstanceKey, Permission, Verdict};
+use quorate_registry::{Caller, CallerRegistry, Credential, Error, Registry, RequestSource};
 use tokio::time::sleep;
 
 use super::{Shared, index::Action};
@@ -62,11 +62,7 @@ async fn perform(shared: &Shared, registry: &CallerRegistry, key: InstanceKey) -
         .authorize(Permission::Token, Consistency::Linearizable, TIMEOUT)
         .await?;
     let catalog = registry.catalog()?;
-    let needed = || NeededServices {
-        among: ReadableServices::All,
-        named: Some(vec![key.service_key()]),
-    };
-    shared.index.catch_up(&catalog, needed).await;
+    shared.index.catch_up_deadlines(&catalog, key.service_key()).await;
     let due = shared
         .index
         .entries()

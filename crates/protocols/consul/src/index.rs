@@ -6,6 +6,7 @@ mod changes;
 mod comparison;
 mod deadlines;
 mod instances;
+mod pause;
 mod table;
 mod topics;
 
@@ -31,7 +32,6 @@ use quorate_registry::{
 };
 use tokio::{
     sync::{mpsc, oneshot},
-    task::yield_now,
     time::sleep,
 };
 
@@ -87,7 +87,11 @@ pub(crate) struct Entries {
     pub(crate) deadlines: Deadlines,
     instances: Instances,
     indexed: IndexedServices,
+    /// The services whose rows may be outdated.
     outdated: OutdatedServices<(), ()>,
+    /// The services in which an override or a guard may have changed effective states. No request waits for them: of
+    /// those states, the index uses only the liveness, for deadlines.
+    outdated_states: OutdatedServices<(), ()>,
     /// The entries contain all changes up to this revision, except for those of outdated services.
     pulled_at: Revision,
     /// The revision of the last comparison that was ahead of the pulled changes.
@@ -115,12 +119,14 @@ impl Index {
     /// Applies changes as they arrive. Never returns.
     pub(crate) async fn follow(&self) {
         loop {
+            let started = self.clock.now();
             if !self.compare_outdated() {
                 self.follower.wait().await;
-            } else if self.is_contended.swap(false, Ordering::Relaxed) {
+                continue;
+            }
+            pause::after_step(started, || self.clock.now()).await;
+            if self.is_contended.swap(false, Ordering::Relaxed) {
                 sleep(CONTENDED_PAUSE).await;
-            } else {
-                yield_now().await;
             }
         }
     }
@@ -136,10 +142,10 @@ impl Index {
     /// Applies the changes that have arrived, and one step of comparisons. Returns whether further steps are needed.
     fn compare_outdated(&self) -> bool {
         let mut entries = self.entries();
-        if !entries.outdated.is_idle() {
+        if !entries.is_idle() {
             entries.compare_outdated(&self.follower.catalog(), self.clock.now());
         }
-        !entries.outdated.is_idle()
+        !entries.is_idle()
     }
 
     /// Waits until the index has the needed services as they are in a state of this member, or newer.
@@ -147,7 +153,7 @@ impl Index {
         self.follower.wait_processed(state.revision()).await;
         let compared = {
             let mut entries = self.entries();
-            if !entries.has_outdated_services() {
+            if !entries.has_outdated_rows() {
                 return;
             }
             let (sender, compared) = oneshot::channel();
@@ -156,6 +162,16 @@ impl Index {
         };
         // The sender is dropped at once if no needed service is outdated.
         let _has_waited = compared.await;
+    }
+
+    /// Makes the deadlines of a service as new as a state of this member.
+    pub(crate) async fn catch_up_deadlines(&self, state: &ReadableCatalog, key: ServiceKey) {
+        let needed = || NeededServices {
+            among: ReadableServices::All,
+            named: Some(vec![key.clone()]),
+        };
+        self.catch_up(state, needed).await;
+        (self.entries()).compare_states(&key, &self.follower.catalog(), self.clock.now());
     }
 
     /// Waits until the topic has changed after a revision.
@@ -190,15 +206,25 @@ impl Index {
 impl Entries {
     /// Whether a comparison is in progress.
     pub(crate) fn has_outdated_services(&self) -> bool {
+        self.has_outdated_rows() || !self.outdated_states.is_empty()
+    }
+
+    /// Whether requests may have to wait for a comparison.
+    pub(crate) fn has_outdated_rows(&self) -> bool {
         !self.outdated.is_empty()
+    }
+
+    fn is_idle(&self) -> bool {
+        self.outdated.is_idle() && self.outdated_states.is_idle()
     }
 
     /// `state` has to contain all of `pulled`.
     fn apply_pulled(&mut self, pulled: CatalogChange, state: impl FnOnce() -> ReadableCatalog, now: Duration) {
-        let (mut is_wide, batches) = match pulled {
+        let (is_replaced, batches) = match pulled {
             CatalogChange::Replaced => (true, Vec::new()),
             CatalogChange::Batches(batches) => (false, batches),
         };
+        let mut is_wide = is_replaced;
         let services = batches.iter().flat_map(ServiceChanges::of);
         let is_backlog = services.flat_map(|it| it.single()).nth(BACKLOG_MAX).is_some();
         let mut unlisted = Vec::new();
@@ -222,11 +248,18 @@ impl Entries {
         if !is_wide && unlisted.is_empty() {
             return;
         }
-        let state = state();
-        for namespace in [&*SERVICES, &*NODES].into_iter().filter(|_| is_wide) {
-            unlisted.extend(self.indexed.differences(&state, namespace));
+        let (state, mut with_other_states) = (state(), Vec::new());
+        if is_wide {
+            // A wide scope of an entry changes no registration.
+            let differing = if is_replaced {
+                &mut unlisted
+            } else {
+                &mut with_other_states
+            };
+            differing.extend(self.indexed.differences(&state, &SERVICES));
+            unlisted.extend(self.indexed.differences(&state, &NODES));
         }
-        self.record_gap(unlisted, &state, now);
+        self.record_gap(unlisted, is_wide.then_some(with_other_states), &state, now);
     }
 
     /// Applies the changes of one entry.

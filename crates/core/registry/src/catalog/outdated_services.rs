@@ -96,6 +96,11 @@ impl<S, R> OutdatedServices<S, R> {
         }
     }
 
+    /// The outdated services.
+    pub fn keys(&self) -> impl Iterator<Item = &ServiceKey> {
+        self.services.keys()
+    }
+
     /// The value of a service, if the service is outdated.
     pub fn get_mut(&mut self, key: &ServiceKey) -> Option<&mut S> {
         self.services.get_mut(key)

@@ -19,7 +19,18 @@ const STEP_LEN: usize = 1_024;
 
 impl Entries {
     /// Marks services as outdated, and wakes their queries. The state has to contain all pulled changes.
-    pub(super) fn record_gap(&mut self, mut services: Vec<ServiceKey>, state: &ReadableCatalog, now: Duration) {
+    ///
+    /// If the gap can include any service, `with_other_states` has those that differ only in effective states.
+    pub(super) fn record_gap(
+        &mut self,
+        mut services: Vec<ServiceKey>,
+        with_other_states: Option<Vec<ServiceKey>>,
+        state: &ReadableCatalog,
+        now: Duration,
+    ) {
+        let is_wide = with_other_states.is_some();
+        self.outdated_states
+            .add(with_other_states.into_iter().flatten(), || (), |()| {});
         // Any request may need the records of nodes, and a record affects the responses for the services on its node.
         let (records, len) = (attributes::records(), services.len());
         services.retain(|key| *key != records);
@@ -29,7 +40,10 @@ impl Entries {
         let nodes: BTreeSet<_> = changed_records.map(|it| ServiceId::of(it).node).collect();
         let on_nodes = nodes.iter().flat_map(|node| self.nodes.get(node, None));
         let of_gap = services.iter().filter(|key| key.namespace == *SERVICES);
-        let changed = of_gap.map(|key| &key.service).chain(on_nodes.map(|key| &key.service));
+        // Queries may have seen an earlier change that the index has not compared yet. Its reversal has to wake them too.
+        let of_states = self.outdated_states.keys().take_while(|_| is_wide);
+        let changed = of_gap.chain(of_states).map(|key| &key.service);
+        let changed = changed.chain(on_nodes.map(|key| &key.service));
         (self.topics).record_gap(state.revision(), changed.map(|name| names::decode(name.as_str())));
         self.changes = Changes::after(state.revision());
         self.outdated.add(services, || (), |()| {});
@@ -39,13 +53,20 @@ impl Entries {
     pub(super) fn compare_outdated(&mut self, state: &ReadableCatalog, now: Duration) {
         let mut len = 0;
         while len < STEP_LEN
-            && let Some(turn) = self.outdated.next_turn(state)
+            && let Some(turn) = (self.outdated.next_turn(state)).or_else(|| self.outdated_states.next_turn(state))
         {
             len += 1;
             match turn {
                 Turn::Compare(key, ()) => len += self.compare(&key, state, now).len(),
                 Turn::Respond(request) => drop(request.send(())),
             }
+        }
+    }
+
+    /// Compares a service ahead of its turn if its effective states are outdated.
+    pub(super) fn compare_states(&mut self, key: &ServiceKey, state: &ReadableCatalog, now: Duration) {
+        if self.outdated_states.get_mut(key).is_some() {
+            self.compare(key, state, now);
         }
     }
 

@@ -96,26 +96,23 @@ pub(crate) async fn update(call: Arc<Call>) -> Result<(), Refusal> {
 
 async fn report(call: &Call, verdict: Verdict, output: &str) -> Result<(), Refusal> {
     // If the renewal fails, the report has the result.
-    let renew = || async { Box::pin(renew_early(call, output)).await.unwrap_or(false) };
-    let is_comparing = || call.shared.index.entries().has_outdated_services();
+    let renew = || async { Box::pin(renew_early(call, verdict, output)).await.unwrap_or(false) };
+    let is_comparing = || call.shared.index.entries().has_outdated_rows();
     tokio::select! {
         biased;
         result = execute(call, |plan| plan_report(plan, verdict, output)) => result,
-        () = early_renewal::until_too_old(renew, is_comparing), if verdict == Verdict::Passing => {
+        () = early_renewal::until_too_old(renew, is_comparing), if verdict != Verdict::Critical => {
             let text = "the TTL was renewed, but this member is busy with a large change: repeat the report";
             Err(Error::new(Reason::OutcomeUnknown, text).into())
         }
     }
 }
 
-/// Renews a passing check while this member is behind, for example with the writes of other callers. Returns `false` if
+/// Renews a check while this member is behind, for example with the writes of other callers. Returns `false` if
 /// the report needs a log entry.
-async fn renew_early(call: &Call, output: &str) -> Result<bool, Refusal> {
+async fn renew_early(call: &Call, verdict: Verdict, output: &str) -> Result<bool, Refusal> {
     let plan = Plan::new(call, call.view()?, false);
-    plan_report(plan, Verdict::Passing, output)
-        .await?
-        .commit_renewals()
-        .await
+    plan_report(plan, verdict, output).await?.commit_renewals().await
 }
 
 /// A repeated status only renews leases.

@@ -12,7 +12,9 @@ use quorate_registry::{CatalogChange, ChangeBatch, NeededServices};
 use quorate_state::{Command, Mutation, State};
 use tokio::sync::{oneshot, watch};
 
-use self::samples::{Node, deregister, key, parts, position, register, spec};
+use self::samples::{
+    Node, clear_override, deregister, key, parts, position, register, set_override, spec, zone_out_target,
+};
 use super::*;
 use crate::index::Topic;
 
@@ -65,12 +67,20 @@ impl Member {
                 service: key.service,
             } = service_key(service);
         }
+        self.apply(
+            &command,
+            (!is_listed).then(|| WatchScope::Service(service_key(service))),
+        );
+    }
+
+    /// Applies a command. With a scope, the index does not get its changes.
+    fn apply(&mut self, command: &Command, unlisted: Option<WatchScope>) {
         let at = position(self.state.applied().get() + 1);
         let (_, changes, _) = self.state.apply_with_changes(at, &command.encode().unwrap()).unwrap();
         let mut batch = ChangeBatch::of_changes(self.state.revision(), changes);
-        if !is_listed {
+        if let Some(scope) = unlisted {
             batch.items.clear();
-            batch.unlisted = vec![Resync::Scope(WatchScope::Service(service_key(service)))];
+            batch.unlisted = vec![Resync::Scope(scope)];
         }
         self.queue.push_back(batch);
     }
@@ -163,6 +173,24 @@ fn changes_requests_and_queries_of_other_services_continue_during_a_long_compari
     let released = requests.each_mut().map(|it| Some(it.as_mut()?.try_recv().is_ok()));
     assert_eq!(released, [None, Some(true), Some(false)]);
     assert!(member.has_row("z") && member.entries.has_outdated_services());
+}
+
+#[test]
+fn override_of_a_namespace_delays_no_request_and_its_reversal_wakes_queries() {
+    let mut member = Member::new();
+    member.write("web", "1", Some(0), true);
+    member.replace();
+    member.compare();
+    let target = zone_out_target(Some("web"), "a");
+    for command in [set_override(target.clone(), 0), clear_override(target)] {
+        let queries = ["web", "other"].map(|name| member.query(&Topic::health(name)).unwrap());
+        member.apply(&command, Some(WatchScope::Namespace(SERVICES.clone())));
+        member.pull(1);
+        assert_eq!(queries.each_ref().map(|it| it.has_changed().unwrap()), [true, false]);
+        assert!(member.entries.has_outdated_services() && !member.entries.has_outdated_rows());
+    }
+    member.compare();
+    assert!(member.entries.is_idle());
 }
 
 /// The revision at which a part of the state has last changed.
