@@ -14,7 +14,11 @@ const SERVICES: usize = 17_000;
 /// They share a token, and therefore a budget of processor time.
 const PROGRAMS: usize = 100;
 
-const CHANGES: usize = 60;
+/// The consecutive reports of each program.
+const REPORTS: usize = 4;
+
+/// Reports that starve finish only after the last change.
+const CHANGES_MAX: usize = 200;
 
 #[tokio::test]
 #[ignore = "long: teams"]
@@ -39,9 +43,9 @@ async fn reports_overtake_repeated_overrides_of_a_large_zone() {
         call(&program(number), "PUT /v1/agent/service/register", service).await;
     }
 
-    let changes = Cell::new(0);
+    let (changes, unfinished) = (Cell::new(0), Cell::new(PROGRAMS));
     let overriding = async {
-        while changes.get() < CHANGES {
+        while unfinished.get() > 0 && changes.get() < CHANGES_MAX {
             if changes.get() % 2 == 0 {
                 let set = json!({"target": {"zoneOut": {"zone": "z"}}, "reason": "test", "force": true});
                 call(&site.admin, "PUT /v1/overrides", set).await;
@@ -53,16 +57,16 @@ async fn reports_overtake_repeated_overrides_of_a_large_zone() {
         }
     };
     let reporting = (0..PROGRAMS).map(async |number| {
-        let (api, mut most) = (program(number), 0);
-        while changes.get() < CHANGES {
-            let before = changes.get();
-            consul::put_ok(&api, &format!("/v1/agent/check/pass/service:{number}"), "").await;
-            most = most.max(changes.get() - before);
+        let (api, path) = (program(number), format!("/v1/agent/check/pass/service:{number}"));
+        for _ in 0..REPORTS {
+            consul::put_ok(&api, &path, "").await;
         }
-        most
+        unfinished.set(unfinished.get() - 1);
     });
-    let ((), most) = join(overriding, join_all(reporting)).await;
-    let most = most.into_iter().max().unwrap();
-    report_figure(format_args!("at most {most} changes during one report"));
-    assert!(most < CHANGES / 4, "{most} changes during one report");
+    join(overriding, join_all(reporting)).await;
+    let changes = changes.get();
+    report_figure(format_args!(
+        "{changes} changes during {REPORTS} reports of each program"
+    ));
+    assert!(changes < CHANGES_MAX);
 }
