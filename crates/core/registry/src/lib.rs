@@ -106,7 +106,7 @@ pub use status::{
     security::{ConnectionSecurity, ListenerSecurity, SecurityStatus, Traffic},
     zones::ZoneSurvival,
 };
-pub use tasks::{StillRunning, TaskFailure, TaskPolicy, Tasks};
+pub use tasks::{LongPolls, StillRunning, TaskFailure, TaskPolicy, Tasks};
 pub use timeline::{
     Chart, ChartPoint, ChartQuery, EventCursor, EventPage, EventQuery, EventRange, ListedEvent, Moment, PastInstances,
 };

@@ -1,6 +1,8 @@
 //! The background tasks of a node. They have names, are joined at shutdown, and have a policy for an early end. Only
 //! raft and the listeners run tasks of their own.
 
+mod long_polls;
+
 use std::{
     any::Any,
     collections::BTreeMap,
@@ -16,6 +18,8 @@ use futures::{FutureExt as _, future::BoxFuture};
 use quorate_consensus::runtime::gated;
 use tokio::{runtime::Handle, sync::watch, time::timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+pub use long_polls::LongPolls;
 
 /// The consequence for the node when a task ends early.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -57,6 +61,7 @@ struct Shared {
     stopping: CancellationToken,
     failure: watch::Sender<Option<TaskFailure>>,
     names: Names,
+    long_polls: LongPolls,
 }
 
 /// The names of the running tasks, for [`StillRunning`].
@@ -78,6 +83,7 @@ impl Tasks {
             stopping: CancellationToken::new(),
             failure: watch::Sender::default(),
             names: Names::default(),
+            long_polls: LongPolls::default(),
         };
         Self {
             shared: Arc::new(shared),
@@ -108,12 +114,17 @@ impl Tasks {
         let shared = Arc::clone(&self.shared);
         let task = async move {
             let id = shared.names.add(name);
-            let ended = AssertUnwindSafe(task).catch_unwind().await;
+            let ended = AssertUnwindSafe(shared.long_polls.measure(task)).catch_unwind().await;
             shared.names.remove(id);
             shared.ended(name, policy, ended.err().map(|panic| describe(&*panic)));
         };
         // The only place that spawns detached tasks: the tracker joins them.
         self.shared.tracker.spawn_on(gated(task), &self.shared.runtime);
+    }
+
+    /// The time for which these tasks have held a thread without a pause.
+    pub fn long_polls(&self) -> LongPolls {
+        self.shared.long_polls.clone()
     }
 
     /// A token that the shutdown cancels.

@@ -12,6 +12,7 @@ mod topics;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    pin::pin,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering},
@@ -124,7 +125,15 @@ impl Index {
                 self.follower.wait().await;
                 continue;
             }
-            pause::after_step(started, || self.clock.now()).await;
+            let mut pause = pin!(pause::after_step(started, || self.clock.now()));
+            loop {
+                tokio::select! {
+                    biased;
+                    // Otherwise, the next request would pay for the change of another caller.
+                    () = self.follower.wait() => drop(self.entries()),
+                    () = &mut pause => break,
+                }
+            }
             if self.is_contended.swap(false, Ordering::Relaxed) {
                 sleep(CONTENDED_PAUSE).await;
             }

@@ -86,7 +86,7 @@ impl Gateway {
     /// Creates the gateway of a member with `threads` threads for clients, and starts its tasks.
     pub fn start(registry: Registry, settings: Settings, threads: usize) -> Self {
         let (reports, tasks) = (registry.limit_reports(), registry.tasks());
-        let turns = Arc::new(Turns::new(Arc::clone(registry.clock())));
+        let turns = Arc::new(Turns::new(Arc::clone(registry.clock()), tasks.long_polls()));
         tasks.spawn("turns", TaskPolicy::Essential, Arc::clone(&turns).run_rounds());
         let unread = Arc::new(UnreadResponses::new(UNREAD_LEN_MAX, Arc::clone(reports)));
         let sweeping = Arc::clone(&unread).sweep_forever();

@@ -10,7 +10,6 @@
 use std::{
     collections::{BTreeMap, HashMap},
     future::poll_fn,
-    mem,
     pin::Pin,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
@@ -21,7 +20,7 @@ use std::{
 };
 
 use quorate_model::Clock;
-use quorate_registry::CallerKey;
+use quorate_registry::{CallerKey, LongPolls};
 use tokio::{runtime::Handle, sync::Notify, task::yield_now, time::timeout};
 
 /// Processor time of handlers in a round, for each thread, while there is a single caller: enough for hundreds of
@@ -32,9 +31,9 @@ const ROUND_TIME: Duration = Duration::from_millis(10);
 /// The same while several callers have requests. Requests of one caller wait for one to two rounds of the others.
 const SHARED_ROUND_TIME: Duration = Duration::from_micros(200);
 
-/// Other work of this length between two rounds, such as a large change of an index, gives the urgent accounts a round of
-/// half that length. Otherwise, one caller that keeps causing such work would make the leases of other callers lapse.
-const INTERRUPTION_MIN: Duration = Duration::from_millis(2);
+/// The most handlers that an urgent account gets in addition after long polls of background tasks. Other callers wait
+/// for their responses too, which no budget includes.
+const EXTRA_POLLS_MAX: i64 = 512;
 
 /// How long short rounds continue after several callers had requests.
 const SHARED_TIME: Duration = Duration::from_secs(10);
@@ -58,6 +57,7 @@ pub(crate) struct Account {
 #[derive(Debug)]
 pub(crate) struct Turns {
     clock: Arc<dyn Clock>,
+    long_polls: LongPolls,
     /// Notified when there is a new account, or when handlers wait and all handlers of the last round have run.
     round_due: Notify,
     state: Mutex<State>,
@@ -74,8 +74,6 @@ struct State {
     share: i64,
     /// When several callers had requests last.
     shared_at: Option<Duration>,
-    /// The start of this round plus the time of its handlers. Other work has taken the time since then.
-    accounted_until: Duration,
 }
 
 #[derive(Debug, Default)]
@@ -104,13 +102,14 @@ struct HandlerTurns<'a> {
 // === impl Turns ===
 
 impl Turns {
-    pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
+    pub(crate) fn new(clock: Arc<dyn Clock>, long_polls: LongPolls) -> Self {
         let state = State {
             share: nanos(SHARED_ROUND_TIME),
             ..State::default()
         };
         Self {
             clock,
+            long_polls,
             round_due: Notify::new(),
             state: Mutex::new(state),
         }
@@ -146,10 +145,8 @@ impl Turns {
 
     /// Deducts processor time from the budget of an account.
     pub(crate) fn charge(&self, account: Account, time: Duration) {
-        let mut state = self.state();
-        state.accounted_until += time;
         let time = nanos(time.max(POLL_TIME_MIN));
-        if let Some(account) = state.accounts.get_mut(&account) {
+        if let Some(account) = self.state().accounts.get_mut(&account) {
             account.budget -= time;
             account.poll_time = match account.poll_time {
                 0 => time,
@@ -183,7 +180,7 @@ impl Turns {
         if state.woken > 0 && !is_overdue {
             return;
         }
-        let wakers = state.start_round(threads, now);
+        let wakers = state.start_round(threads, now, self.long_polls.take());
         drop(state);
         for waker in wakers {
             waker.wake();
@@ -199,13 +196,15 @@ impl Turns {
 
 impl State {
     /// Renews the budgets, and returns the handlers that may run.
-    fn start_round(&mut self, threads: u32, now: Duration) -> Vec<Waker> {
+    ///
+    /// Urgent accounts also get half the time for which `background` work has held a thread since the last round.
+    /// Otherwise, a caller that keeps causing such work would make the leases of other callers lapse.
+    fn start_round(&mut self, threads: u32, now: Duration, background: Duration) -> Vec<Waker> {
         if self.has_several_callers() {
             self.shared_at = Some(now);
         }
         let is_shared = self.shared_at.is_some_and(|at| now.saturating_sub(at) < SHARED_TIME);
         let time = nanos(if is_shared { SHARED_ROUND_TIME } else { ROUND_TIME } * threads);
-        let interruption = now.saturating_sub(mem::replace(&mut self.accounted_until, now));
         let waiting = self.accounts.values().filter(|account| !account.waiting.is_empty());
         let (count, highest_budget) = waiting.fold((0, i64::MIN), |(count, highest), account| {
             (count + 1, highest.max(account.budget))
@@ -220,15 +219,11 @@ impl State {
         // At least one handler can run after each round.
         let added = self.share.max(1 - highest_budget);
         let mut wakers = Vec::new();
-        let extra = if interruption < INTERRUPTION_MIN {
-            0
-        } else {
-            nanos((interruption / 2).min(ROUND_TIME)) / count
-        };
+        let extra = nanos((background / 2).min(ROUND_TIME)) / count;
         for (key, account) in &mut self.accounts {
             account.budget = (account.budget + added).min(self.share);
             if key.is_urgent && !account.waiting.is_empty() {
-                account.budget += extra;
+                account.budget += extra.min(account.poll_time.saturating_mul(EXTRA_POLLS_MAX));
             }
             account.wake(&mut wakers);
         }

@@ -51,7 +51,13 @@ impl Entries {
 
     /// Compares the next outdated services, and releases the requests that have waited for them.
     pub(super) fn compare_outdated(&mut self, state: &ReadableCatalog, now: Duration) {
+        // The first turns go to the effective states, so that rows that keep changing cannot starve them.
         let mut len = 0;
+        while len < STEP_LEN / 8
+            && let Some(Turn::Compare(key, ())) = self.outdated_states.next_turn(state)
+        {
+            len += 1 + self.compare(&key, state, now).len();
+        }
         while len < STEP_LEN
             && let Some(turn) = (self.outdated.next_turn(state)).or_else(|| self.outdated_states.next_turn(state))
         {

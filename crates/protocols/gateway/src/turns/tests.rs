@@ -36,7 +36,7 @@ impl TestTurns {
     fn new() -> Self {
         let clock = Arc::new(WorkClock::default());
         Self {
-            turns: Arc::new(Turns::new(Arc::clone(&clock) as Arc<dyn Clock>)),
+            turns: Arc::new(Turns::new(Arc::clone(&clock) as Arc<dyn Clock>, LongPolls::default())),
             clock,
             log: Arc::default(),
         }
@@ -70,7 +70,7 @@ impl TestTurns {
     /// ran.
     fn poll(&self, requests: &mut Vec<BoxFuture<'static, ()>>) -> Vec<u64> {
         requests.retain_mut(|request| request.now_or_never().is_none());
-        mem::take(&mut self.log.lock().unwrap())
+        std::mem::take(&mut self.log.lock().unwrap())
     }
 
     fn start_round(&self) {
@@ -127,23 +127,25 @@ fn cheap_requests_do_not_let_many_expensive_requests_run_in_one_round() {
 }
 
 #[test]
-fn renewals_get_half_the_time_of_other_work_between_two_rounds() {
-    let test = TestTurns::new();
-    let urgent = Account {
-        is_urgent: true,
-        ..account(2)
-    };
-    let accounts = (0..1_000).flat_map(|_| [account(1), urgent]);
-    let mut requests: Vec<_> = accounts.map(|it| test.request_with(it, 20, ready(()))).collect();
-    test.poll(&mut requests);
-    for (other_micros, expected) in [(1_000, [5, 5]), (8_000, [5, 105]), (0, [5, 5]), (1_000_000, [5, 255])] {
-        test.clock.0.fetch_add(other_micros, Ordering::Relaxed);
-        test.start_round();
-        let callers = test.poll(&mut requests);
-        assert_eq!(
-            [1, 2].map(|caller| callers.iter().filter(|it| **it == caller).count()),
-            expected
-        );
+fn only_long_polls_of_background_tasks_give_renewals_a_longer_round() {
+    for (micros, usual, after_8_ms, after_1_s) in [(20, 5, 105, 255), (2, 50, 562, 562)] {
+        let test = TestTurns::new();
+        let urgent = Account {
+            is_urgent: true,
+            ..account(2)
+        };
+        let accounts = (0..2_000).flat_map(|_| [account(1), urgent]);
+        let mut requests: Vec<_> = accounts.map(|it| test.request_with(it, micros, ready(()))).collect();
+        test.poll(&mut requests);
+        for (background_ms, expected) in [(1, usual), (8, after_8_ms), (0, usual), (1_000, after_1_s)] {
+            // Idle time, or the work for the connections of the callers themselves.
+            test.clock.0.fetch_add(50_000, Ordering::Relaxed);
+            test.turns.long_polls.record(Duration::from_millis(background_ms));
+            test.start_round();
+            let callers = test.poll(&mut requests);
+            let counts = [1, 2].map(|caller| callers.iter().filter(|it| **it == caller).count());
+            assert_eq!(counts, [usual, expected]);
+        }
     }
 }
 
