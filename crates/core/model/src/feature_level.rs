@@ -43,7 +43,7 @@ impl FeatureLevel {
     /// | 4 | instances with more tags and metadata |
     /// | 4 | prefixes of keys share no limit by a hash, and neither locks nor other prefixes block a rollback |
     /// | 4 | a healthy initial result does not apply to a probe that has failed |
-    pub const NEWEST: Self = Self(4);
+    pub const NEWEST: Self = Self(5);
 
     /// The level from which access can be controlled.
     pub const ACCESS: Self = Self(2);
