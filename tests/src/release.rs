@@ -35,6 +35,11 @@ impl Release {
         Self::find("0.3.0", FeatureLevel::new(3), "QUORATE_RELEASE_TWO")
     }
 
+    /// Version 0.4.0. Reports a skipped test unless `QUORATE_RELEASE_THREE` names its binary.
+    pub fn three() -> Option<Self> {
+        Self::find("0.4.0", FeatureLevel::new(4), "QUORATE_RELEASE_THREE")
+    }
+
     /// All releases whose binaries are available, oldest first.
     pub fn all() -> Vec<Self> {
         [Self::zero(), Self::one(), Self::two()].into_iter().flatten().collect()
