@@ -23,6 +23,17 @@ pub fn explain(error: &io::Error) -> String {
     }
 }
 
+/// Whether a handshake failed because one side does not trust the authority of the other.
+pub fn is_unknown_authority(error: &io::Error) -> bool {
+    matches!(
+        error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()),
+        Some(
+            Error::InvalidCertificate(CertificateError::UnknownIssuer)
+                | Error::AlertReceived(AlertDescription::UnknownCA)
+        )
+    )
+}
+
 fn explain_tls(error: &Error) -> String {
     match error {
         Error::InvalidMessage(_) => "the other side does not use TLS on this port".to_owned(),

@@ -43,6 +43,17 @@ impl Identity {
         })
     }
 
+    /// A certificate that was issued with the secret in `file`.
+    pub(crate) fn issued(
+        certificate: CertificateDer<'static>,
+        key: PrivateKeyDer<'static>,
+        file: &Path,
+    ) -> Result<Self, TlsError> {
+        let chain = vec![certificate];
+        let validity = Validity::of(&parse_all(&chain, file)?[0], file);
+        Ok(Self { chain, key, validity })
+    }
+
     /// The time in which all certificates of the chain are valid.
     pub fn validity(&self) -> &Validity {
         &self.validity

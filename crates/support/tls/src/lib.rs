@@ -1,4 +1,4 @@
-//! TLS settings of members and clients: certificates from files, configurations for both sides of a connection, and
+//! TLS settings of members and clients: certificates from files or the cluster [`secret`], configurations for both sides of a connection, and
 //! errors that name their cause.
 //!
 //! Only TLS 1.2 and 1.3 are supported, and only TLS 1.3 between members. The cryptography is that of ring.
@@ -19,6 +19,7 @@ mod explain;
 mod files;
 mod identity;
 mod roots;
+pub mod secret;
 mod server;
 mod stream;
 mod validity;
@@ -26,12 +27,12 @@ mod validity;
 pub use client::{client_config, peer_client_config, peer_server_name};
 pub use defects::defects;
 pub use error::TlsError;
-pub use explain::{ExplainErrors, explain};
+pub use explain::{ExplainErrors, explain, is_unknown_authority};
 pub use files::read_certificates;
 pub use identity::{Identity, subject};
 pub use roots::Roots;
 pub use rustls::{ClientConfig, ServerConfig, pki_types::ServerName};
-pub use server::{ClientCertificates, TlsMode, UnknownMode, server_config};
+pub use server::{ClientCertificates, TlsMode, UnknownMode, server_config, with_cluster_certificate};
 pub use stream::{AcceptedTls, ClientStream, ServerStream, accept, connect, wait_until_accepted};
 pub use validity::Validity;
 

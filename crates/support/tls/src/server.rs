@@ -7,13 +7,14 @@ use rustls::{
     client::{danger::HandshakeSignatureValid, verify_server_name},
     pki_types::{CertificateDer, UnixTime},
     server::{
-        ParsedCertificate, StoresServerSessions, WebPkiClientVerifier,
+        ClientHello, ParsedCertificate, ResolvesServerCert, StoresServerSessions, WebPkiClientVerifier,
         danger::{ClientCertVerified, ClientCertVerifier},
     },
+    sign::CertifiedKey,
     version,
 };
 
-use crate::{Identity, Roots, TlsError, peer_server_name, provider};
+use crate::{Identity, Roots, TlsError, peer_server_name, provider, secret::CLUSTER_NAME};
 
 /// Whether a listener accepts TLS, plain text, or both.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -52,6 +53,13 @@ struct PeerVerifier(Arc<dyn ClientCertVerifier>);
 #[derive(Debug)]
 struct NoResumption;
 
+/// Selects a certificate by the name that the client has asked for.
+#[derive(Debug)]
+struct ByName {
+    for_cluster_name: Arc<dyn ResolvesServerCert>,
+    for_others: Arc<dyn ResolvesServerCert>,
+}
+
 /// The settings of a listener. They negotiate `h2`, and `http/1.1` with clients.
 pub fn server_config(identity: &Identity, clients: ClientCertificates<'_>) -> Result<Arc<ServerConfig>, TlsError> {
     const BOTH: &[&SupportedProtocolVersion] = &[&version::TLS13, &version::TLS12];
@@ -70,6 +78,16 @@ pub fn server_config(identity: &Identity, clients: ClientCertificates<'_>) -> Re
         vec![b"h2".to_vec(), b"http/1.1".to_vec()]
     };
     Ok(Arc::new(config))
+}
+
+/// The settings `configured`, with the certificate of `derived` for clients that ask for [`CLUSTER_NAME`].
+pub fn with_cluster_certificate(configured: &ServerConfig, derived: &ServerConfig) -> Arc<ServerConfig> {
+    let mut config = configured.clone();
+    config.cert_resolver = Arc::new(ByName {
+        for_cluster_name: Arc::clone(&derived.cert_resolver),
+        for_others: Arc::clone(&configured.cert_resolver),
+    });
+    Arc::new(config)
 }
 
 fn verifier(clients: ClientCertificates<'_>) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
@@ -107,6 +125,18 @@ impl FromStr for TlsMode {
 impl fmt::Display for TlsMode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(self.as_str())
+    }
+}
+
+// === impl ByName ===
+
+impl ResolvesServerCert for ByName {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        if hello.server_name() == Some(CLUSTER_NAME) {
+            self.for_cluster_name.resolve(hello)
+        } else {
+            self.for_others.resolve(hello)
+        }
     }
 }
 

@@ -6,7 +6,7 @@ use rustls::{ClientConfig, ServerConfig, pki_types::ServerName};
 use tokio::io::{AsyncBufRead as _, AsyncRead, AsyncWrite};
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 
-use crate::{ExplainErrors, subject};
+use crate::{ExplainErrors, secret::CLUSTER_NAME, subject};
 
 /// The TLS stream of the side that opened the connection.
 pub type ClientStream<S> = ExplainErrors<client::TlsStream<S>>;
@@ -21,6 +21,8 @@ pub struct AcceptedTls<S> {
     pub stream: ServerStream<S>,
     /// The subject of the client's certificate, if the client presented one.
     pub certificate: Option<String>,
+    /// Whether the client has asked for [`CLUSTER_NAME`].
+    pub is_by_cluster_name: bool,
 }
 
 /// Accepts a TLS connection over `stream`. After a failed handshake, also returns the stream: the client may not
@@ -36,6 +38,7 @@ where
         subject.unwrap_or_else(|| "a certificate without a name".to_owned())
     });
     Ok(AcceptedTls {
+        is_by_cluster_name: stream.get_ref().1.server_name() == Some(CLUSTER_NAME),
         stream: ExplainErrors(stream),
         certificate,
     })

@@ -9,6 +9,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
 use super::*;
 
 mod files;
+mod secret;
 
 /// The size of the buffers between both sides: more than a handshake.
 const BUFFER_LEN: usize = 64 << 10;
