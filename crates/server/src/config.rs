@@ -25,7 +25,9 @@ mod overrides;
 mod probes;
 mod reachability;
 mod retention;
+mod secret;
 mod settings;
+mod standalone;
 mod start;
 mod suggestion;
 mod timeline;
@@ -55,6 +57,8 @@ pub use logging::{LogFormat, Logging};
 pub use overrides::ConfigOverrides;
 pub use probes::ProbeConfig;
 pub use reachability::Unreachable;
+pub(crate) use secret::SecretConfig;
+pub use standalone::standalone_secret_to_create;
 pub use start::{BootstrapRule, Formation, JoinRole, StartMode};
 pub use tls::{Authorities, TlsConfig, TlsConfigs, TlsFiles};
 pub use traces::TraceConfig;
@@ -107,7 +111,7 @@ impl Config {
         let data_location = DataLocation::parse(&settings, &layers)?;
         let listeners = ListenerConfigs::parse(&settings, &layers)?;
         let limits = Limits::parse(&settings, &layers)?;
-        let tls = TlsConfigs::parse(&settings, &layers)?;
+        let tls = TlsConfigs::parse(&settings, &layers, &listeners)?;
         Ok(Self {
             name: name::parse(&settings, &layers)?,
             zone: name::parse_zone(&settings, &layers)?,
@@ -115,14 +119,14 @@ impl Config {
             consul: ConsulConfig::parse(&settings, &layers)?,
             eureka: EurekaConfig::parse(&settings, &layers)?,
             datacenter: consul::parse_datacenter(&settings, &layers)?,
-            access: AccessConfig::parse(&settings, &layers, &data_location, &tls)?,
+            access: AccessConfig::parse(&settings, &layers, &data_location, &tls, &listeners)?,
             start_mode: StartMode::parse(&settings, &layers, &data_location, &listeners)?,
             rejoins: start::parse_rejoin(&settings, &layers)?,
             timing: timing::parse(&settings, &layers)?,
             replace_after: timing::parse_replace_after(&settings, &layers)?,
             retention: retention::parse(&settings, &layers)?,
             timeline: timeline::parse(&settings, &layers, data_location == DataLocation::Memory)?,
-            gateway: gateway::parse(&settings, &layers, limits)?,
+            gateway: gateway::parse(&settings, &layers, limits, &tls)?,
             probes: ProbeConfig::parse(&settings, &layers)?,
             logging: Logging::parse(&settings, &layers)?,
             traces: TraceConfig::parse(&settings, &layers)?,

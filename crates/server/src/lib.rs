@@ -32,7 +32,7 @@ pub use config::{
     AccessConfig, Authorities, BootstrapRule, Config, ConfigError, ConfigOverrides, ConsulConfig, DataLocation,
     DiskReserve, DnsConfig, EurekaConfig, Formation, JoinRole, Limits, ListenerConfig, ListenerConfigs, LogFormat,
     Logging, Origin, ProbeConfig, StartMode, TlsConfig, TlsConfigs, TlsFiles, TraceConfig, UnknownVariable,
-    Unreachable, client_threads_default, misspelled_client_variables,
+    Unreachable, client_threads_default, misspelled_client_variables, standalone_secret_to_create,
 };
 pub use connector::TcpConnector;
 pub use dial::TcpDial;
@@ -41,7 +41,7 @@ pub use listener::{BindError, BoundTcpListener, DnsSockets, Listener};
 pub use node::{Disk, Node, NodeError, Parts, Runtimes};
 pub use process::run;
 pub use quorate_consensus::{MemberInfo, SavedMember, SnapshotPieces, SnapshotSummary, TargetRole};
-pub use quorate_storage::{SNAPSHOT_FORMAT, StorageEngine};
+pub use quorate_storage::{DataDir, SNAPSHOT_FORMAT, StorageEngine};
 pub use quorate_timeline::MemoryFiles;
 pub use readiness::probe_readiness;
 pub use telemetry::LogQueue;

@@ -208,7 +208,7 @@ fn is_exposed(mode: u32, has_own_group: bool) -> bool {
     mode & OTHERS & !allowed != 0
 }
 
-fn warn_if_others_have_access(setting: &'static str, path: &Path) {
+pub(crate) fn warn_if_others_have_access(setting: &'static str, path: &Path) {
     let (mode, group) = fs::metadata(path).map_or((0, 0), |metadata| (metadata.mode(), metadata.gid()));
     if is_exposed(mode, group == getegid().as_raw()) {
         tracing::warn!(

@@ -262,6 +262,7 @@ impl Consensus {
             is_alone: is_founder && members.len() == 1,
             addresses: Some(self.process.addresses.clone()),
             is_peer_port_secure: self.process.is_peer_port_secure,
+            refuses_open_access: self.process.refuses_open_access,
             ..NodeReport::without_data(self.process.run_id)
         }
     }

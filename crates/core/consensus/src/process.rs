@@ -17,6 +17,8 @@ pub struct Process {
     pub addresses: Addresses,
     /// Whether its peer port accepts only members with a valid certificate.
     pub is_peer_port_secure: bool,
+    /// Whether it serves clients only while access is enforced.
+    pub refuses_open_access: bool,
     /// The peer addresses of other nodes in the configuration. Members that do not respond at their recorded addresses
     /// may be at one of these.
     pub configured_peers: Vec<MemberAddress>,

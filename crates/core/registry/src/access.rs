@@ -22,6 +22,7 @@ mod grants;
 mod judge;
 mod load_reporter;
 mod needs;
+mod policy;
 mod refused_callers;
 pub(crate) mod requests;
 
@@ -29,6 +30,7 @@ pub use aliases::{ALIASES_KEY, ALIASES_MAX, aliases};
 pub use audit::{AuditEvent, AuditLog, AuditRecord, AuditStatus};
 pub use caller::{AdminToken, Caller, CallerLabel, Credential, InvalidAdminToken, RequestSource};
 pub use caller_key::CallerKey;
+pub use policy::AccessPolicy;
 pub use refused_callers::{RefusedCaller, RefusedCallerList};
 
 pub(crate) use audit::Audit;

@@ -131,6 +131,7 @@ fn concerns_request(error: &Error) -> bool {
         | Error::MembershipRefused { .. }
         | Error::MembershipBusy { .. }
         | Error::UnconfirmedToken
+        | Error::AccessIsOpen { .. }
         | Error::Unauthenticated { .. }
         | Error::AccessChangeRefused { .. }
         | Error::AuditUnavailable

@@ -74,6 +74,12 @@ pub enum Error {
         "this member does not know the token, and no quorum confirms its state: use another member, or check the token"
     )]
     UnconfirmedToken,
+    /// Access is open, which the [policy](crate::AccessPolicy) of this member does not allow.
+    #[error("this member serves no clients, because {obstacle}")]
+    AccessIsOpen {
+        /// The cause, and what to do.
+        obstacle: &'static str,
+    },
     /// A read requests a state of another epoch.
     #[error(
         "the requested state is of epoch {requested}, and the cluster is in epoch {current}: it was restored from a \

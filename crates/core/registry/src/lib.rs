@@ -48,8 +48,8 @@ mod types;
 mod watches;
 
 pub use access::{
-    ALIASES_KEY, ALIASES_MAX, AdminToken, AuditEvent, AuditLog, AuditRecord, AuditStatus, Caller, CallerKey,
-    CallerLabel, Credential, InvalidAdminToken, RefusedCaller, RefusedCallerList, RequestSource, aliases,
+    ALIASES_KEY, ALIASES_MAX, AccessPolicy, AdminToken, AuditEvent, AuditLog, AuditRecord, AuditStatus, Caller,
+    CallerKey, CallerLabel, Credential, InvalidAdminToken, RefusedCaller, RefusedCallerList, RequestSource, aliases,
     authorization::CallerRegistry, requests::AccessStatus,
 };
 pub use batch::{BatchOutcomes, Done};

@@ -16,6 +16,7 @@ use tokio::{
     time::timeout,
 };
 
+use crate::AccessPolicy;
 pub(crate) use leader_requests::LeaderRequests;
 
 /// A ready member stays ready for this time without a confirmed leader. This is longer than an election takes, so that
@@ -40,13 +41,16 @@ pub(crate) struct Readiness {
     /// The index that has to catch up before the member becomes ready.
     index: Option<mpsc::Sender<Preparation>>,
     is_preparing: Arc<AtomicBool>,
+    /// A member is not ready while this policy keeps it from serving.
+    pub(crate) access_policy: AccessPolicy,
 }
 
 // === impl Readiness ===
 
 impl Readiness {
-    pub(crate) fn after(index: mpsc::Sender<Preparation>) -> Self {
+    pub(crate) fn after(index: mpsc::Sender<Preparation>, access_policy: AccessPolicy) -> Self {
         Self {
+            access_policy,
             index: Some(index),
             ..Self::default()
         }
@@ -147,7 +151,10 @@ mod tests {
     async fn member_becomes_ready_when_its_index_has_caught_up_or_has_taken_too_long() {
         for has_caught_up in [true, false] {
             let (index, mut preparations) = mpsc::channel(1);
-            let (readiness, clock) = (Readiness::after(index), Arc::new(TokioClock::default()));
+            let (readiness, clock) = (
+                Readiness::after(index, AccessPolicy::Open),
+                Arc::new(TokioClock::default()),
+            );
             let updates = readiness.clone().run(clock.clone());
             Tasks::new(Handle::current()).spawn("test", TaskPolicy::Expendable, updates);
             let measure_for = async |time: Duration| {

@@ -13,8 +13,8 @@ use rand::rngs::StdRng;
 use tokio::sync::{Semaphore, mpsc, watch};
 
 use crate::{
-    AdminToken, AuditLog, CallerLimit, ConnectionSecurity, Error, LimitReports, Limits, ProbeConfig, ProcessUsage,
-    Shares, TaskPolicy, Tasks,
+    AccessPolicy, AdminToken, AuditLog, CallerLimit, ConnectionSecurity, Error, LimitReports, Limits, ProbeConfig,
+    ProcessUsage, Shares, TaskPolicy, Tasks,
     access::{Audit, RefusedCallers},
     admission::Gate,
     catalog::{address_index::AddressIndex, pick_state::PickState},
@@ -63,6 +63,10 @@ pub struct Parts {
     pub urgent_tasks: Tasks,
     /// The administrator token of this member, if it has one.
     pub admin_token: watch::Receiver<Option<AdminToken>>,
+    /// The administrator tokens of the cluster secret, if this member has it.
+    pub secret_token: watch::Receiver<Option<AdminToken>>,
+    /// What this member does while access is open.
+    pub access_policy: AccessPolicy,
     /// Receives a record of each write and each refusal, if the member has an audit log.
     pub audit: Option<AuditLog>,
     /// Generates the secrets of tokens. Its seed comes from the operating system, unless the node is simulated.
@@ -109,6 +113,8 @@ pub(crate) struct Shared {
     pub(crate) free_disk_bytes: watch::Sender<Option<u64>>,
     pub(crate) usage: fn() -> Option<ProcessUsage>,
     pub(crate) admin_token: watch::Receiver<Option<AdminToken>>,
+    pub(crate) secret_token: watch::Receiver<Option<AdminToken>>,
+    pub(crate) access_policy: AccessPolicy,
     pub(crate) audit: Audit,
     pub(crate) refused_callers: RefusedCallers,
     /// The callers that have reached their share of a limit.
@@ -153,7 +159,7 @@ impl Registry {
         // Requests of clients are batched on the runtime that serves them: the busier it is, the larger the batches.
         let reader = Reader::start(consensus.clone(), Arc::clone(&clock), limits, &tasks);
         let urgent_reader = reader.start_another(limits, &urgent_tasks);
-        let readiness = Readiness::after(parts.preparations);
+        let readiness = Readiness::after(parts.preparations, parts.access_policy);
         urgent_reader.start_meter(&readiness, &urgent_tasks, &tasks);
         let membership = Membership::new(consensus.clone(), connector, Arc::clone(&clock));
         membership.start(reader.clone(), parts.replace_after, &tasks);
@@ -186,6 +192,8 @@ impl Registry {
             free_disk_bytes: watch::Sender::default(),
             usage: parts.usage,
             admin_token: parts.admin_token,
+            secret_token: parts.secret_token,
+            access_policy: parts.access_policy,
             audit: Audit::new(consensus.identity().member_id, audit, consensus.counters()),
             refused_callers: RefusedCallers::default(),
             secrets: Mutex::new(secrets),
@@ -205,7 +213,9 @@ impl Registry {
             lessor,
             addresses: AddressIndex::default(),
         });
-        Self { shared }
+        let registry = Self { shared };
+        registry.start_access_policy();
+        registry
     }
 
     /// Whether this member is ready: a quorum confirms its leader, and it has caught up.

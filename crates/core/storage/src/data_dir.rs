@@ -68,7 +68,7 @@ const LOCK_ATTEMPTS: u32 = 20;
 const LOCK_RETRY_DELAY: Duration = Duration::from_millis(10);
 
 /// The names of our files, and the directory that a new file system contains.
-const KNOWN_FILES: [&str; 13] = [
+const KNOWN_FILES: [&str; 14] = [
     LOCK,
     FORMAT,
     JOIN,
@@ -81,6 +81,7 @@ const KNOWN_FILES: [&str; 13] = [
     BALLAST,
     REMOVED,
     FORMER,
+    DataDir::SECRET,
     "lost+found",
 ];
 
@@ -98,6 +99,14 @@ pub struct DataDir {
 // === impl DataDir ===
 
 impl DataDir {
+    /// The name of the file in which a standalone node keeps the cluster secret.
+    pub const SECRET: &str = "quorate.secret";
+
+    /// Whether there is no directory at `path`, or one in which no member has stored data. Changes nothing.
+    pub fn is_unused(path: &Path) -> bool {
+        !path.exists() || matches!(inspect(path), Ok(None))
+    }
+
     /// Locks the directory at `path`, and creates it if it does not exist.
     ///
     /// A directory that is not ours, has a newer version, is locked by another process, or belongs to a removed member
@@ -282,7 +291,10 @@ fn refuse_used(path: &Path, names: &[String]) -> Result<(), DataDirError> {
     }
     // LOCK is the first file that we create: a directory without it was never ours.
     let ours = names.iter().any(|name| name == LOCK);
-    match names.iter().find(|name| !ours && *name != "lost+found") {
+    match names
+        .iter()
+        .find(|name| !ours && *name != "lost+found" && *name != DataDir::SECRET)
+    {
         Some(name) => Err(foreign(name)),
         None => Ok(()),
     }

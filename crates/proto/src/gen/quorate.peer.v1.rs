@@ -583,6 +583,9 @@ pub struct IdentifyResponse {
     /// The zone in its configuration, if there is one.
     #[prost(string, tag = "15")]
     pub zone: ::prost::alloc::string::String,
+    /// Whether it serves clients only while access is enforced.
+    #[prost(bool, tag = "16")]
+    pub refuses_open_access: bool,
 }
 /// Nested message and enum types in `IdentifyResponse`.
 pub mod identify_response {

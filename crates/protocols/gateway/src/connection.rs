@@ -17,6 +17,7 @@ use tokio::time::Instant;
 pub struct ClientConnection {
     address: Option<SocketAddr>,
     is_encrypted: bool,
+    is_by_cluster_name: bool,
     is_surplus: bool,
     certificate: Option<Arc<str>>,
     keep_alive_streams: Arc<AtomicUsize>,
@@ -32,8 +33,10 @@ pub struct StreamPermit(Arc<AtomicUsize>);
 
 impl ClientConnection {
     /// A TLS connection from `address`. `certificate` is the subject of the client's certificate, if it has one.
-    pub fn encrypted(address: SocketAddr, certificate: Option<String>) -> Self {
+    /// `is_by_cluster_name` is true if the client has asked for the certificate of the cluster secret.
+    pub fn encrypted(address: SocketAddr, certificate: Option<String>, is_by_cluster_name: bool) -> Self {
         Self {
+            is_by_cluster_name,
             is_encrypted: true,
             certificate: certificate.map(Arc::from),
             ..Self::from(address)
@@ -47,6 +50,10 @@ impl ClientConnection {
             is_surplus: true,
             ..self
         }
+    }
+
+    pub(crate) fn is_by_cluster_name(&self) -> bool {
+        self.is_by_cluster_name
     }
 
     pub(crate) fn is_surplus(&self) -> bool {

@@ -165,7 +165,9 @@ fn reason(error: &registry::Error) -> Reason {
         Error::ForeignOrigin { .. } => Reason::ForeignOrigin,
         Error::AccessChangeRefused { .. } => Reason::AccessChangeRefused,
         // Another member may still have space.
-        Error::AuditUnavailable | Error::MirrorNotRecorded | Error::UnconfirmedToken => Reason::NotReady,
+        Error::AuditUnavailable | Error::MirrorNotRecorded | Error::UnconfirmedToken | Error::AccessIsOpen { .. } => {
+            Reason::NotReady
+        }
         Error::SubscriptionInUse { .. } | Error::OutsideTimeline { .. } => Reason::InvalidArgument,
         Error::TooManySubscriptions { .. } => Reason::LimitExceeded,
         Error::Internal { .. } => Reason::Internal,

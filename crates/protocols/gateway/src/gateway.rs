@@ -33,6 +33,8 @@ pub struct Settings {
     pub trusted_proxies: Vec<IpNet>,
     /// Host names under which browsers may use this member without TLS, beside the advertised ones.
     pub allowed_hosts: Vec<String>,
+    /// Whether a client with TLS needs a certificate or a token, even while access is open.
+    pub expects_certificates: bool,
     /// The limit of requests that wait for a change.
     pub blocking_requests_max: usize,
 }
@@ -192,7 +194,18 @@ impl Gateway {
             None => client.address.map(|address| address.ip()).into(),
         };
         let share = self.shared.requests.enter(operation.class, caller).await?;
+        if !is_public(operation) {
+            registry.check_access_policy(time_left).await?;
+        }
         let is_enforced = self.shared.registry.is_access_enforced();
+        if !is_enforced && self.lacks_certificate(operation, credentials) && !has_valid_token(&registry) {
+            let problem = "this member has tls_client_ca_file: present a certificate, or a valid token".to_owned();
+            let error = quorate_registry::Error::Unauthenticated { problem };
+            return Err(registry
+                .refuse("a certificate or a token", error, time_left)
+                .await
+                .into());
+        }
         if is_enforced
             && !has_valid_token(&registry)
             && let Some(permission) = operation.requirement.permission()
@@ -232,12 +245,20 @@ impl Gateway {
         Ok(())
     }
 
+    fn lacks_certificate(&self, operation: Operation, credentials: &Credentials<'_>) -> bool {
+        let has_none = |connection: &ClientConnection| connection.is_encrypted() && connection.certificate().is_none();
+        self.shared.settings.expects_certificates
+            && !is_public(operation)
+            && credentials.connection.is_some_and(has_none)
+    }
+
     fn identify(&self, operation: Operation, credentials: &Credentials<'_>, client: &Client<'_>) -> CallerRegistry {
         let certificate = credentials.connection.and_then(|connection| connection.certificate());
         let source = RequestSource {
             method: operation.name,
             address: client.address,
             certificate: certificate.map(str::to_owned),
+            is_by_cluster_name: credentials.connection.is_some_and(ClientConnection::is_by_cluster_name),
             label: credentials.label(operation.protocol),
         };
         let default = self.default_token.borrow();
@@ -258,8 +279,7 @@ impl Gateway {
         has_own_token: bool,
     ) -> Result<(), String> {
         // The web interface has to load before its user can enter a token.
-        let is_public = operation.class == Class::Exempt && operation.requirement == Requirement::Nothing;
-        let browser = credentials.headers.filter(|_| !is_public);
+        let browser = credentials.headers.filter(|_| !is_public(operation));
         let Some(browser) = browser.and_then(|headers| BrowserRequest::of(headers, client.host)) else {
             return Ok(());
         };
@@ -276,6 +296,11 @@ impl Gateway {
             settings.allowed_hosts.iter().any(is_same) || registry.has_client_host(name)
         })
     }
+}
+
+/// Whether an operation reveals nothing about the cluster, such as a health check or a file of the web interface.
+fn is_public(operation: Operation) -> bool {
+    operation.class == Class::Exempt && operation.requirement == Requirement::Nothing
 }
 
 fn has_valid_token(registry: &CallerRegistry) -> bool {

@@ -1,11 +1,14 @@
 //! The settings for access control.
 
-use std::path::{Path, PathBuf};
+use std::{
+    net::SocketAddr,
+    path::{Path, PathBuf},
+};
 
-use quorate_registry::AdminToken;
+use quorate_registry::{AccessPolicy, AdminToken};
 use quorate_tls::TlsMode;
 
-use super::{ConfigError, DataLocation, TlsConfigs, layers::Layers, settings::Settings};
+use super::{ConfigError, DataLocation, ListenerConfigs, TlsConfigs, layers::Layers, settings::Settings};
 use crate::token_file::{self, FileToken};
 
 /// The settings for access control.
@@ -13,7 +16,8 @@ use crate::token_file::{self, FileToken};
 pub struct AccessConfig {
     admin_token_file: Option<PathBuf>,
     audit_file: Option<PathBuf>,
-    enforces_access: bool,
+    policy: AccessPolicy,
+    is_exposed: bool,
 }
 
 // === impl AccessConfig ===
@@ -25,6 +29,7 @@ impl AccessConfig {
         layers: &Layers,
         location: &DataLocation,
         tls: &TlsConfigs,
+        listeners: &ListenerConfigs,
     ) -> Result<Self, ConfigError> {
         const AUDIT: &str = "audit_file";
         let admin_token = settings.admin_token_file.as_ref();
@@ -34,10 +39,12 @@ impl AccessConfig {
             let refused = |problem| layers.invalid_value(AUDIT, format!("{}: {problem}", path.display()));
             check_audit_file(path, location).map_err(refused)?;
         }
+        let exposed = exposed_listener(settings, listeners);
         Ok(Self {
             admin_token_file,
             audit_file,
-            enforces_access: parse_enforcement(settings, layers, tls)?,
+            policy: parse_policy(settings, layers, tls, exposed)?,
+            is_exposed: exposed.is_some(),
         })
     }
 
@@ -46,9 +53,14 @@ impl AccessConfig {
         self.admin_token_file.as_deref()
     }
 
-    /// Whether a cluster that this node creates enforces access.
-    pub fn enforces_access(&self) -> bool {
-        self.enforces_access
+    /// What the member does while access is open.
+    pub fn policy(&self) -> AccessPolicy {
+        self.policy
+    }
+
+    /// Whether the member listens beyond loopback.
+    pub fn is_exposed(&self) -> bool {
+        self.is_exposed
     }
 
     /// The file for audit records.
@@ -57,21 +69,63 @@ impl AccessConfig {
     }
 }
 
-/// Parses `enforce_access`, which has the conditions of `quorate access enforce`.
-fn parse_enforcement(settings: &Settings, layers: &Layers, tls: &TlsConfigs) -> Result<bool, ConfigError> {
-    let requirement = if !settings.enforce_access {
-        return Ok(false);
-    } else if settings.admin_token_file.is_none() {
-        "admin_token_file: a new cluster has no other token"
-    } else if tls.peer().mode() != TlsMode::Required && !settings.peer_network_is_private {
-        "TLS on the peer port, to which access control does not apply: set peer_tls_cert_file, peer_tls_key_file and \
-         peer_tls_client_ca_file with the mode \"required\", or set peer_network_is_private = true if only members can \
-         reach this port"
-    } else {
-        return Ok(true);
-    };
-    let setting = layers.describe("enforce_access");
-    Err(ConfigError::Conflict(format!("{setting} requires {requirement}")))
+/// The key and the address of the first listener that other hosts can connect to.
+pub(super) fn exposed_listener(settings: &Settings, listeners: &ListenerConfigs) -> Option<(&'static str, SocketAddr)> {
+    let optional = |text: &Option<String>| text.as_ref()?.trim().parse().ok();
+    let all = [
+        ("listen_peer", Some(listeners.peer().listen())),
+        ("listen_client", Some(listeners.client().listen())),
+        ("listen_dns", optional(&settings.listen_dns)),
+        ("listen_consul", optional(&settings.listen_consul)),
+        ("listen_eureka", optional(&settings.listen_eureka)),
+    ];
+    let mut listening = all.into_iter().filter_map(|(key, address)| Some((key, address?)));
+    listening.find(|(_, address)| !address.ip().to_canonical().is_loopback())
+}
+
+/// Decides what the member does while access is open, and refuses a peer port that would bypass access control.
+fn parse_policy(
+    settings: &Settings,
+    layers: &Layers,
+    tls: &TlsConfigs,
+    exposed: Option<(&str, SocketAddr)>,
+) -> Result<AccessPolicy, ConfigError> {
+    let has_secret = tls.secret().is_some();
+    let is_peer_port_closed = tls.peer().mode() == TlsMode::Required || settings.peer_network_is_private;
+    let conflict = |key, problem: &str| Err(ConfigError::Conflict(format!("{} {problem}", layers.describe(key))));
+    if settings.enforce_access && settings.admin_token_file.is_none() && !has_secret {
+        return conflict(
+            "enforce_access",
+            "requires secret_file or admin_token_file: a new cluster has no other token",
+        );
+    }
+    if settings.enforce_access && !is_peer_port_closed {
+        return conflict(
+            "enforce_access",
+            "requires TLS on the peer port, to which access control does not apply: set secret_file without insecure, \
+             or peer_tls_cert_file with the mode \"required\", or peer_network_is_private = true if only members can \
+             reach this port",
+        );
+    }
+    match exposed {
+        _ if settings.enforce_access => Ok(AccessPolicy::Enforce),
+        _ if settings.insecure => Ok(AccessPolicy::Open),
+        Some(_) if !is_peer_port_closed && tls.peer().mode() == TlsMode::Optional => conflict(
+            "peer_tls_mode",
+            "lets any program join the cluster: remove it, or set insecure while members change to TLS",
+        ),
+        Some((key, address)) if !is_peer_port_closed => conflict(
+            key,
+            &format!(
+                "is {address}, so other hosts could read and change everything. Choose: --secret-file (secret_file) \
+                 with a file from `quorate secret create`, the same on all members, closes the cluster; --insecure \
+                 (insecure) leaves it open. For a running cluster, see docs/upgrades.md#close-an-open-cluster"
+            ),
+        ),
+        _ if has_secret => Ok(AccessPolicy::Enforce),
+        Some(_) => Ok(AccessPolicy::Undecided),
+        None => Ok(AccessPolicy::Open),
+    }
 }
 
 /// Parses the value of `key`, the path of a file with a token.

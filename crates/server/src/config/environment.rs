@@ -14,13 +14,15 @@ use super::{ConfigError, Origin, layers::defaults, suggestion::closest};
 const PREFIX: &str = "QUORATE_";
 
 /// Keys that the client commands read from the environment.
-const CLIENT_KEYS: [&str; 10] = [
+const CLIENT_KEYS: [&str; 12] = [
     "client_cert_file",
     "client_key_file",
     "context",
     "contexts_file",
+    "credentials",
     "endpoints",
     "namespace",
+    "secret_file",
     "tls",
     "tls_ca_file",
     "token",

@@ -3,10 +3,16 @@
 use quorate_gateway::Settings as GatewaySettings;
 use quorate_model::Address;
 use quorate_registry::parse_networks;
+use quorate_tls::TlsMode;
 
-use super::{ConfigError, Limits, layers::Layers, notation::networks, settings::Settings};
+use super::{ConfigError, Limits, TlsConfigs, layers::Layers, notation::networks, settings::Settings};
 
-pub(super) fn parse(settings: &Settings, layers: &Layers, limits: Limits) -> Result<GatewaySettings, ConfigError> {
+pub(super) fn parse(
+    settings: &Settings,
+    layers: &Layers,
+    limits: Limits,
+    tls: &TlsConfigs,
+) -> Result<GatewaySettings, ConfigError> {
     let trusted_proxies = parse_networks(&networks(&settings.trusted_proxies))
         .map_err(|problem| layers.invalid_value("trusted_proxies", problem.to_string()))?;
     if let Some(name) = settings
@@ -22,6 +28,7 @@ pub(super) fn parse(settings: &Settings, layers: &Layers, limits: Limits) -> Res
     Ok(GatewaySettings {
         trusted_proxies,
         allowed_hosts: settings.allowed_hosts.clone(),
+        expects_certificates: settings.tls_client_ca_file.is_some() && tls.client().mode() == TlsMode::Required,
         // Over HTTP/1.1, each needs a connection. HTTP/2 allows no more than that.
         blocking_requests_max: limits.client_connections_max(),
     })

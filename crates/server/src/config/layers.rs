@@ -1,6 +1,6 @@
 //! Merges the configuration layers, and tracks the source of each value.
 
-use std::{net::SocketAddr, path::Path};
+use std::path::Path;
 
 use figment::{
     Error, Figment, Metadata, Profile, Provider, Source,
@@ -16,6 +16,7 @@ use super::{
     environment::{Environment, variable_name},
     notation,
     settings::Settings,
+    standalone,
     suggestion::closest,
 };
 
@@ -61,31 +62,15 @@ impl Layers {
                 .merge(layer(Metadata::named(FLAGS), flags)),
         );
         if overrides.standalone {
-            return layers.with_standalone_defaults();
+            return standalone::with_defaults(layers);
         }
         Ok(layers)
     }
 
-    /// Replaces defaults with those of a cluster of one, unless other nodes are configured.
-    fn with_standalone_defaults(self) -> Result<Self, ConfigError> {
-        let settings = self.settings()?;
-        if !settings.peers.is_empty() || !settings.join.is_empty() {
-            return Ok(self);
-        }
-        let mut values = Dict::from([("bootstrap".to_owned(), true.into())]);
-        for (key, listen) in [
-            ("advertise_client", &settings.listen_client),
-            ("advertise_peer", &settings.listen_peer),
-        ] {
-            if let Ok(listen) = listen.trim().parse::<SocketAddr>()
-                && listen.ip().is_unspecified()
-            {
-                values.insert(key.to_owned(), format!("127.0.0.1:{}", listen.port()).into());
-            }
-        }
-        values.retain(|key, _| self.origin(key) == Origin::Default);
+    /// Adds a layer above all others, whose values count as defaults.
+    pub(super) fn with_defaults(self, values: Dict) -> Self {
         let metadata = Metadata::named(DEFAULTS);
-        Ok(Self(self.0.merge(Layer { metadata, values })))
+        Self(self.0.merge(Layer { metadata, values }))
     }
 
     /// The merged settings.

@@ -27,6 +27,10 @@ pub struct ConfigOverrides {
     pub listen_consul: Option<String>,
     /// `--listen-eureka`: the IP address and port to listen on for the Eureka API.
     pub listen_eureka: Option<String>,
+    /// `--secret-file`: the file with the cluster secret.
+    pub secret_file: Option<String>,
+    /// `--insecure`: allow open access, and connections without TLS.
+    pub insecure: Option<bool>,
     /// `--peers`: the peer addresses of the nodes that bootstrap a cluster together.
     pub peers: Option<Vec<String>>,
     /// `--expect`: the number of nodes that bootstrap a cluster together.

@@ -184,6 +184,7 @@ fn own_address_is_removed_from_lists_of_peers() {
 fn listener_on_all_addresses_can_advertise_another_address() {
     let config = flags(|flags| {
         flags.listen_client = Some("[::]:7300".into());
+        flags.insecure = Some(true);
         flags.advertise_client = Some("node-1.example.com:7300".into());
     });
     let config = config.load().unwrap();

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use quorate_tls::{TlsError, TlsMode};
 
-use super::{ConfigError, layers::Layers, settings::Settings};
+use super::{ConfigError, ListenerConfigs, SecretConfig, layers::Layers, settings::Settings};
 use crate::tls::Certificates;
 
 /// TLS on both listeners.
@@ -12,6 +12,7 @@ use crate::tls::Certificates;
 pub struct TlsConfigs {
     client: TlsConfig,
     peer: TlsConfig,
+    secret: Option<SecretConfig>,
 }
 
 /// TLS on a listener.
@@ -24,6 +25,8 @@ pub enum TlsConfig {
     Optional(TlsFiles),
     /// Only TLS.
     Required(TlsFiles),
+    /// TLS in this mode, with a certificate that is derived from the cluster secret.
+    Derived(TlsMode),
 }
 
 /// The certificate files of a listener, in PEM or DER.
@@ -59,7 +62,11 @@ struct Given<'a> {
 
 impl TlsConfigs {
     /// Parses the settings, and reads the files to check them.
-    pub(super) fn parse(settings: &Settings, layers: &Layers) -> Result<Self, ConfigError> {
+    pub(super) fn parse(
+        settings: &Settings,
+        layers: &Layers,
+        listeners: &ListenerConfigs,
+    ) -> Result<Self, ConfigError> {
         let client = Given {
             mode: ("tls_mode", settings.tls_mode.as_deref()),
             certificate: ("tls_cert_file", settings.tls_cert_file.as_deref()),
@@ -75,8 +82,9 @@ impl TlsConfigs {
             is_peer: true,
         };
         Ok(Self {
-            client: client.parse(layers)?,
-            peer: peer.parse(layers)?,
+            secret: SecretConfig::parse(settings, layers, listeners)?,
+            client: client.parse(settings, layers)?,
+            peer: peer.parse(settings, layers)?,
         })
     }
 
@@ -85,7 +93,7 @@ impl TlsConfigs {
     pub(crate) fn of_clients(client: TlsConfig) -> Self {
         Self {
             client,
-            peer: TlsConfig::Off,
+            ..Self::default()
         }
     }
 
@@ -98,6 +106,15 @@ impl TlsConfigs {
     pub fn peer(&self) -> &TlsConfig {
         &self.peer
     }
+
+    /// The file with the cluster secret, if the member has it.
+    pub fn secret_file(&self) -> Option<&Path> {
+        self.secret.as_ref().map(SecretConfig::file)
+    }
+
+    pub(crate) fn secret(&self) -> Option<&SecretConfig> {
+        self.secret.as_ref()
+    }
 }
 
 // === impl TlsConfig ===
@@ -109,13 +126,14 @@ impl TlsConfig {
             Self::Off => TlsMode::Off,
             Self::Optional(_) => TlsMode::Optional,
             Self::Required(_) => TlsMode::Required,
+            Self::Derived(mode) => *mode,
         }
     }
 
-    /// The certificate files, unless TLS is off.
+    /// The configured certificate files.
     pub fn files(&self) -> Option<&TlsFiles> {
         match self {
-            Self::Off => None,
+            Self::Off | Self::Derived(_) => None,
             Self::Optional(files) | Self::Required(files) => Some(files),
         }
     }
@@ -124,10 +142,21 @@ impl TlsConfig {
 // === impl Given ===
 
 impl Given<'_> {
-    fn parse(&self, layers: &Layers) -> Result<TlsConfig, ConfigError> {
-        let Some((mode, reason)) = self.mode(layers)? else {
-            return Ok(TlsConfig::Off);
+    fn parse(&self, settings: &Settings, layers: &Layers) -> Result<TlsConfig, ConfigError> {
+        let has_secret = settings.secret_file.is_some();
+        let (mode, reason) = match self.mode(layers)? {
+            Some((TlsMode::Off, key)) if has_secret => {
+                let problem = "a member with secret_file uses TLS: use \"optional\" to accept plain text as well";
+                return Err(layers.invalid_value(key, problem));
+            }
+            None if has_secret && settings.insecure => (TlsMode::Optional, "secret_file"),
+            None if has_secret => (TlsMode::Required, "secret_file"),
+            Some((TlsMode::Off, _)) | None => return Ok(TlsConfig::Off),
+            Some(given) => given,
         };
+        if has_secret && self.first_file_key().is_none() {
+            return Ok(TlsConfig::Derived(mode));
+        }
         let path = |(key, value): (&str, Option<&str>)| {
             let missing =
                 || ConfigError::Conflict(format!("{} requires {key}, which is not set", layers.describe(reason)));
@@ -151,18 +180,21 @@ impl Given<'_> {
         })
     }
 
-    /// The mode, and the key that turns TLS on; none if it is off.
+    /// The mode that the settings of this listener select, and the key that does.
     fn mode(&self, layers: &Layers) -> Result<Option<(TlsMode, &'static str)>, ConfigError> {
         let (key, text) = self.mode;
         if let Some(text) = text {
             let invalid = |error| layers.invalid_value(key, format!("{text:?} is not a mode: {error}"));
             let mode: TlsMode = text.parse().map_err(invalid)?;
-            return Ok((mode != TlsMode::Off).then_some((mode, key)));
+            return Ok(Some((mode, key)));
         }
         // A key or authorities without a certificate are a mistake, and must not leave the port open.
+        Ok(self.first_file_key().map(|key| (TlsMode::Required, key)))
+    }
+
+    fn first_file_key(&self) -> Option<&'static str> {
         let files = [self.certificate, self.key, self.authorities];
-        let set = files.into_iter().find(|(_, value)| value.is_some());
-        Ok(set.map(|(key, _)| (TlsMode::Required, key)))
+        files.into_iter().find_map(|(key, value)| value.and(Some(key)))
     }
 
     /// The configuration key of the file that `error` is about.

@@ -159,7 +159,7 @@ async fn encrypt(
     let accepted = accept(io, config).await?;
     Ok(Some(Accepted {
         io: Box::pin(accepted.stream),
-        client: ClientConnection::encrypted(address, accepted.certificate),
+        client: ClientConnection::encrypted(address, accepted.certificate, accepted.is_by_cluster_name),
         lacks_tls: false,
     }))
 }

@@ -9,8 +9,8 @@ use quorate_consensus::{
 use quorate_files::read_text;
 use quorate_model::{Clock, Epoch, Identity, MemberId, RunId};
 use quorate_registry::{
-    AdminToken, AuditLog, Dial, InstanceClient, LimitReports, Limits, Preparation, ProbeConfig, ProcessUsage, Registry,
-    TaskPolicy, Tasks, Trust,
+    AccessPolicy, AdminToken, AuditLog, Dial, InstanceClient, LimitReports, Limits, Preparation, ProbeConfig,
+    ProcessUsage, Registry, TaskPolicy, Tasks, Trust,
 };
 use quorate_storage::{FatalError, OnFatal};
 use quorate_timeline::Store;
@@ -37,6 +37,7 @@ const STOP_MAX: Duration = Duration::from_secs(1);
 struct ProcessParts {
     usage: fn() -> Option<ProcessUsage>,
     admin_token: watch::Receiver<Option<AdminToken>>,
+    access_policy: AccessPolicy,
     audit: Option<AuditLog>,
     tls: MemberTls,
     limit_reports: Arc<LimitReports>,
@@ -80,6 +81,7 @@ pub(super) async fn boot(
     let process = ProcessParts {
         usage,
         admin_token,
+        access_policy: config.access().policy(),
         audit,
         tls: tls.clone(),
         limit_reports: Arc::clone(&client_ports.limit_reports),
@@ -177,6 +179,8 @@ fn start_registry(
         seed: random.next_u64(),
         secrets: StdRng::from_rng(random),
         admin_token: process.admin_token,
+        secret_token: process.tls.secret_token(),
+        access_policy: process.access_policy,
         audit: process.audit,
         usage: process.usage,
         limit_reports: process.limit_reports,
@@ -261,6 +265,7 @@ async fn start_raft(
             zone: config.zone().cloned(),
             addresses: identity::addresses(config),
             is_peer_port_secure: identity::is_peer_port_secure(config),
+            refuses_open_access: config.access().policy() != AccessPolicy::Open,
             configured_peers: config.start_mode().other_nodes().to_vec(),
         },
         timing: config.timing(),
@@ -313,7 +318,7 @@ async fn bootstrap_if_first(
             .bootstrap(
                 identity::member_info(config, TargetRole::Voter),
                 epoch,
-                config.access().enforces_access(),
+                config.access().policy() == AccessPolicy::Enforce,
             )
             .await?;
     }

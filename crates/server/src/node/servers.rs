@@ -70,7 +70,8 @@ pub(super) fn serve_clients(routers: Routers, incoming: Incoming, tasks: &Tasks)
         Server::new(Arc::clone(&routers), SURPLUS_AGE_MAX).start("surplus-clients", surplus, tasks);
     }
     if let Some(plain_text) = incoming.plain_text {
-        let advice = "this port requires TLS: connect with https, see --tls-ca-file";
+        let advice =
+            "this port requires TLS: connect with https, see QUORATE_CREDENTIALS, --secret-file or --tls-ca-file";
         Server::new(always(grpc::require_tls(advice)), SURPLUS_AGE_MAX).start("plain-text-clients", plain_text, tasks);
     }
     Server::new(routers, Duration::MAX).start("client-listener", incoming.served, tasks);
@@ -79,7 +80,8 @@ pub(super) fn serve_clients(routers: Routers, incoming: Incoming, tasks: &Tasks)
 /// Serves `routes` to other members until the tasks are stopped. Their streams do not end on their own.
 pub(super) fn serve_peers(routes: Routes, incoming: Incoming, tasks: &Tasks) {
     if let Some(plain_text) = incoming.plain_text {
-        let advice = "the peer port of this member requires TLS: set peer_tls_cert_file on all members";
+        let advice =
+            "the peer port of this member requires TLS: set secret_file, or peer_tls_cert_file, on all members";
         Server::new(always(grpc::require_tls(advice)), SURPLUS_AGE_MAX).start("plain-text-peers", plain_text, tasks);
     }
     let server = tonic::transport::Server::builder()

@@ -1,15 +1,16 @@
-//! The settings that result from the certificate files of a listener.
+//! The settings that result from the certificate of a listener.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, sync::Arc, time::Duration};
 
 use quorate_tls::{
     ClientCertificates, ClientConfig, Identity, Roots, ServerConfig, TlsError, Validity, peer_client_config,
+    secret::{Port, Secrets},
     server_config,
 };
 
 use crate::{Authorities, TlsFiles};
 
-/// The settings that result from the certificate files of a listener.
+/// The settings that result from the certificate of a listener.
 #[derive(Clone)]
 pub(crate) struct Certificates {
     /// For accepted connections.
@@ -53,6 +54,22 @@ impl Certificates {
                 None => identity.validity().clone(),
             },
             defects: identity.defects(),
+        })
+    }
+
+    /// Issues a certificate for `names` with the cluster secret.
+    pub(super) fn derive(secrets: &Secrets, port: Port, names: Vec<String>, now: Duration) -> Result<Self, TlsError> {
+        let identity = secrets.issue(port, names, now)?;
+        let peer_roots = (port == Port::Peer).then(|| secrets.roots(port)).transpose()?;
+        let peer_client = peer_roots.as_ref().map(|roots| peer_client_config(roots, &identity));
+        let certificates = peer_roots
+            .as_ref()
+            .map_or(ClientCertificates::Ignored, ClientCertificates::Peer);
+        Ok(Self {
+            server: server_config(&identity, certificates)?,
+            peer_client: peer_client.transpose()?,
+            validity: identity.validity().clone(),
+            defects: Vec::new(),
         })
     }
 }

@@ -1,11 +1,13 @@
 //! TLS connections to other members.
 
-use std::{io, sync::Arc};
+use std::{io, path::Path, sync::Arc};
 
 use futures::future::BoxFuture;
 use quorate_consensus::{BoxIo, Connector};
 use quorate_model::MemberAddress;
-use quorate_tls::{ClientConfig, TlsMode, connect, explain, peer_server_name, wait_until_accepted};
+use quorate_tls::{
+    ClientConfig, TlsMode, connect, explain, is_unknown_authority, peer_server_name, wait_until_accepted,
+};
 
 use super::{ListenerTls, PlainTextPeers};
 
@@ -16,13 +18,35 @@ pub(crate) struct PeerConnector {
     plain: Arc<dyn Connector>,
     tls: Arc<ListenerTls>,
     plain_text: PlainTextPeers,
+    /// The file of the secret, if the certificate is derived from it.
+    secret_file: Option<Arc<Path>>,
 }
 
 // === impl PeerConnector ===
 
 impl PeerConnector {
-    pub(super) fn new(plain: Arc<dyn Connector>, tls: Arc<ListenerTls>, plain_text: PlainTextPeers) -> Self {
-        Self { plain, tls, plain_text }
+    pub(super) fn new(
+        plain: Arc<dyn Connector>,
+        tls: Arc<ListenerTls>,
+        plain_text: PlainTextPeers,
+        secret_file: Option<Arc<Path>>,
+    ) -> Self {
+        Self {
+            plain,
+            tls,
+            plain_text,
+            secret_file,
+        }
+    }
+
+    fn explain(&self, error: &io::Error) -> String {
+        match &self.secret_file {
+            Some(file) if is_unknown_authority(error) => format!(
+                "the other node does not have the secret in {}: copy the same file to all members",
+                file.display()
+            ),
+            Some(_) | None => explain(error),
+        }
     }
 
     async fn connect_any(self, address: MemberAddress) -> io::Result<BoxIo> {
@@ -38,7 +62,7 @@ impl PeerConnector {
                 // A member that is starting or stopping closes connections as well. Without a second attempt, it would
                 // be connected without TLS until the next restart.
                 Err(error) if can_fall_back && !was_closed && !is_refusal(&error) => was_closed = true,
-                Err(error) => break explain(&error),
+                Err(error) => break self.explain(&error),
             }
         };
         if !can_fall_back {

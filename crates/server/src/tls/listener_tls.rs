@@ -11,7 +11,7 @@ use std::{
 
 use quorate_model::Clock;
 use quorate_registry::ListenerSecurity;
-use quorate_tls::{ClientConfig, ServerConfig, TlsError, TlsMode, Validity};
+use quorate_tls::{ClientConfig, ServerConfig, TlsError, TlsMode, Validity, with_cluster_certificate};
 
 use super::Certificates;
 use crate::{
@@ -33,10 +33,14 @@ pub(crate) struct ListenerTls {
     failed: Mutex<Throttle>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct State {
-    /// None if TLS is off.
+    /// The certificates from files, if the listener has any.
     certificates: Option<Certificates>,
+    /// The certificates from the cluster secret. Those from files take precedence.
+    derived: Option<Certificates>,
+    /// Why the changed secret is not used.
+    secret_problem: Option<TlsError>,
     /// Why changed files are not used.
     problem: Option<TlsError>,
 }
@@ -51,7 +55,7 @@ impl ListenerTls {
             mode,
             state: Mutex::new(State {
                 certificates,
-                problem: None,
+                ..State::default()
             }),
             handshakes_failed: AtomicU64::new(0),
             traffic: Arc::default(),
@@ -77,15 +81,22 @@ impl ListenerTls {
     /// The settings for a new connection from outside. None if TLS is off.
     pub(crate) fn server_config(&self) -> Option<Arc<ServerConfig>> {
         let state = self.lock();
-        state
-            .certificates
-            .as_ref()
-            .map(|certificates| Arc::clone(&certificates.server))
+        match (&state.certificates, &state.derived) {
+            (Some(configured), Some(derived)) => Some(with_cluster_certificate(&configured.server, &derived.server)),
+            (Some(only), None) | (None, Some(only)) => Some(Arc::clone(&only.server)),
+            (None, None) => None,
+        }
     }
 
     /// The settings for a new connection to another member. None if TLS is off.
     pub(super) fn peer_client_config(&self) -> Option<Arc<ClientConfig>> {
-        self.lock().certificates.as_ref()?.peer_client.clone()
+        let state = self.lock();
+        state
+            .certificates
+            .as_ref()
+            .or(state.derived.as_ref())?
+            .peer_client
+            .clone()
     }
 
     /// Counts a connection that was closed because of TLS, and logs it unless there were others recently.
@@ -101,21 +112,32 @@ impl ListenerTls {
         let mut state = self.lock();
         match read {
             Ok(certificates) => {
-                *state = State {
-                    certificates: Some(certificates),
-                    problem: None,
-                };
+                state.certificates = Some(certificates);
+                state.problem = None;
             }
             Err(problem) => state.problem = Some(problem),
         }
     }
 
-    /// The time in which the certificates in use are valid. None if TLS is off.
+    /// Uses a certificate that was issued with the cluster secret.
+    pub(super) fn use_derived(&self, certificates: Certificates) {
+        self.lock().derived = Some(certificates);
+    }
+
+    /// Records why the changed secret is not used. Returns whether that has changed.
+    pub(super) fn set_secret_problem(&self, problem: Option<TlsError>) -> bool {
+        let mut state = self.lock();
+        let has_changed = state.secret_problem != problem;
+        state.secret_problem = problem;
+        has_changed
+    }
+
+    /// The time in which the certificates from files are valid.
     pub(super) fn validity(&self) -> Option<Validity> {
         Some(self.lock().certificates.as_ref()?.validity.clone())
     }
 
-    /// The time until the first certificate expires; zero if it has expired, and none without a certificate.
+    /// The time until the first certificate expires; zero if it has expired, and none without certificate files.
     pub(super) fn certificate_expires_in(&self, clock: &dyn Clock) -> Option<Duration> {
         let expires_at = self.lock().certificates.as_ref()?.validity.expires_at();
         Some(expires_at.saturating_sub(Duration::from_millis(clock.wall_ms())))
@@ -123,10 +145,18 @@ impl ListenerTls {
 
     /// The state of the listener, for the status of the member.
     pub(crate) fn status(&self, clock: &dyn Clock) -> ListenerSecurity {
+        let problem = {
+            let state = self.lock();
+            state
+                .problem
+                .as_ref()
+                .or(state.secret_problem.as_ref())
+                .map(ToString::to_string)
+        };
         ListenerSecurity {
             mode: self.mode,
             certificate_expires_in: self.certificate_expires_in(clock),
-            problem: self.lock().problem.as_ref().map(ToString::to_string),
+            problem,
             handshakes_failed: self.handshakes_failed.load(Ordering::Relaxed),
             traffic: self.traffic.traffic(),
         }

@@ -4,8 +4,6 @@
 //! symbolic links of Kubernetes.
 
 use std::{
-    convert::Infallible,
-    future,
     hash::{DefaultHasher, Hash as _, Hasher as _},
     path::Path,
     sync::Arc,
@@ -15,17 +13,9 @@ use std::{
 use quorate_files::read_bytes;
 use quorate_model::Clock;
 use quorate_tls::TlsError;
-use tokio::{
-    task::spawn_blocking,
-    time::{MissedTickBehavior, interval},
-};
 
 use super::{Certificates, ListenerTls};
 use crate::{TlsConfig, TlsFiles};
-
-/// The interval between two checks. Changed files are used when they were the same in two checks: certificate and key
-/// are often written one after the other.
-const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 const DAY_SECS: u64 = 24 * 60 * 60;
 
@@ -76,30 +66,6 @@ pub(super) fn load(
         expiry_logged_at: None,
     };
     Ok((tls, Some(reloader)))
-}
-
-/// Checks the files periodically. Never returns.
-pub(super) async fn follow(mut reloaders: Vec<Reloader>, clock: Arc<dyn Clock>) -> Infallible {
-    if reloaders.is_empty() {
-        return future::pending().await;
-    }
-    let mut tick = interval(CHECK_INTERVAL);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        tick.tick().await;
-        let clock = Arc::clone(&clock);
-        let checked = spawn_blocking(move || {
-            for reloader in &mut reloaders {
-                reloader.check(&*clock);
-            }
-            reloaders
-        });
-        match checked.await {
-            Ok(checked) => reloaders = checked,
-            // The runtime is shutting down.
-            Err(_) => return future::pending().await,
-        }
-    }
 }
 
 fn hash(files: &TlsFiles) -> u64 {

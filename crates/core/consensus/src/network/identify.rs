@@ -39,6 +39,8 @@ pub struct NodeReport {
     pub addresses: Option<Addresses>,
     /// Whether its peer port accepts only members with a valid certificate.
     pub is_peer_port_secure: bool,
+    /// Whether it serves clients only while access is enforced.
+    pub refuses_open_access: bool,
     /// The name in its configuration; versions before 0.3.0 do not report it.
     pub name: Option<MemberName>,
     /// The zone in its configuration.
@@ -136,6 +138,7 @@ impl NodeReport {
             bootstrap_progress: None,
             addresses: None,
             is_peer_port_secure: false,
+            refuses_open_access: false,
             name: None,
             zone: None,
             member_names: MemberNames::default(),
@@ -178,6 +181,7 @@ pub(super) fn report_to_wire(report: &NodeReport) -> pb::IdentifyResponse {
         peer_address: address(|addresses| &addresses.peer).unwrap_or_default(),
         client_address: address(|addresses| &addresses.client).unwrap_or_default(),
         peer_port_secure: report.is_peer_port_secure,
+        refuses_open_access: report.refuses_open_access,
         name: wire::name_to_wire(report.name.as_ref()),
         zone: wire::name_to_wire(report.zone.as_ref()),
         member_names: (report.member_names.iter())
@@ -219,6 +223,7 @@ fn report_from_wire(response: pb::IdentifyResponse) -> Result<NodeReport, Malfor
         bootstrap_progress,
         addresses: addresses.map(|(peer, client)| Addresses { peer, client }),
         is_peer_port_secure: response.peer_port_secure,
+        refuses_open_access: response.refuses_open_access,
         name: wire::name_from_wire(&response.name)?,
         zone: wire::name_from_wire(&response.zone)?,
         member_names: (response.member_names.iter())
@@ -284,6 +289,7 @@ mod tests {
                     bootstrap_progress,
                     addresses,
                     is_peer_port_secure,
+                    refuses_open_access: !is_alone,
                     name: is_alone.then(|| "db".parse().unwrap()),
                     zone: is_peer_port_secure.then(|| "a".parse().unwrap()),
                     member_names: identity

@@ -173,6 +173,7 @@ impl Node {
                     client: address.clone(),
                 },
                 is_peer_port_secure: false,
+                refuses_open_access: false,
                 configured_peers: Vec::new(),
             },
             identity,

@@ -38,10 +38,10 @@ struct Parts {
     is_reader: AtomicBool,
 }
 
-/// The administrator token that a caller presented, and the one that the member has now.
+/// The hash of the administrator token that a caller presented, and the token that the member has now.
 #[derive(Debug)]
 struct PresentedAdminToken {
-    presented: AdminToken,
+    presented: TokenHash,
     current: watch::Receiver<Option<AdminToken>>,
 }
 
@@ -54,6 +54,8 @@ pub struct RequestSource {
     pub address: Option<SocketAddr>,
     /// The subject of the client's certificate, if it has one.
     pub certificate: Option<String>,
+    /// Whether the client has connected by the name whose certificate is derived from the cluster secret.
+    pub is_by_cluster_name: bool,
     /// How the lookups of the request are counted; not at all for operators and for tasks of this member.
     pub label: Option<CallerLabel>,
 }
@@ -106,9 +108,14 @@ pub(crate) enum TokenProblem {
     Expired,
 }
 
-/// The token in the file `admin_token_file` of a member. Its bearer may do everything on this member.
+/// The token in the file `admin_token_file` of a member, or that of its cluster secret. Its bearer may do everything on
+/// this member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct AdminToken(TokenHash);
+pub struct AdminToken {
+    hash: TokenHash,
+    /// During a rotation of the secret, the token of the other secret.
+    second_hash: Option<TokenHash>,
+}
 
 /// An administrator token is too short.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -148,20 +155,50 @@ impl AdminToken {
         if text.chars().count() < ADMIN_TOKEN_LEN_MIN {
             return Err(InvalidAdminToken);
         }
-        Ok(Self(hash(text.as_bytes())))
+        Ok(Self::of_secrets(text, None))
+    }
+
+    /// The tokens that are derived from the secrets of a member.
+    pub fn of_secrets(first: &str, second: Option<&str>) -> Self {
+        Self {
+            hash: hash(first.as_bytes()),
+            second_hash: second.map(|token| hash(token.as_bytes())),
+        }
+    }
+
+    /// Hashes are compared, so that the time of a comparison reveals nothing about a secret.
+    fn accepts(self, presented: TokenHash) -> bool {
+        self.hash == presented || self.second_hash == Some(presented)
+    }
+}
+
+// === impl PresentedAdminToken ===
+
+impl PresentedAdminToken {
+    /// Finds `bearer` among the administrator tokens of this member.
+    fn find(bearer: &str, tokens: &[&watch::Receiver<Option<AdminToken>>]) -> Option<Self> {
+        let mut presented = None;
+        for current in tokens {
+            let Some(token) = *current.borrow() else { continue };
+            let presented = *presented.get_or_insert_with(|| hash(bearer.as_bytes()));
+            if token.accepts(presented) {
+                let current = watch::Receiver::clone(current);
+                return Some(Self { presented, current });
+            }
+        }
+        None
+    }
+
+    fn is_replaced_by(&self, current: Option<AdminToken>) -> bool {
+        current.is_none_or(|token| !token.accepts(self.presented))
     }
 }
 
 // === impl Credential ===
 
 impl Credential {
-    /// The credential of a bearer token. `admin` is the administrator token of this member.
-    ///
-    /// Hashes are compared, so that the time of a comparison reveals nothing about a secret.
-    pub(crate) fn of_bearer(token: &str, admin: Option<AdminToken>) -> Self {
-        if admin.is_some_and(|AdminToken(expected)| hash(token.as_bytes()) == expected) {
-            return Self::Administrator;
-        }
+    /// The credential of a bearer token that is no administrator token.
+    pub(crate) fn of_bearer(token: &str) -> Self {
         match token.parse::<TokenText>() {
             Ok(token) => Self::Token(token.id(), hash_secret(&token)),
             Err(_) => (token.parse::<TokenSecret>()).map_or(Self::Malformed, |it| Self::Imported(hash_imported(&it))),
@@ -223,20 +260,19 @@ impl Caller {
     }
 
     /// Creates the caller that presents `bearer`. Limits apply to its token if that is valid at `now_ms`. A caller with
-    /// the administrator token of this member is an administrator only while `admin_token` stays the same.
+    /// one of `admin_tokens` is an administrator only while this member keeps that token.
     pub(crate) fn of_bearer(
         bearer: &str,
         source: RequestSource,
-        admin_token: &watch::Receiver<Option<AdminToken>>,
+        admin_tokens: &[&watch::Receiver<Option<AdminToken>>],
         access: &Access,
         now_ms: u64,
     ) -> Self {
-        let presented = *admin_token.borrow();
-        let mut parts = Parts::new(Credential::of_bearer(bearer, presented), source);
-        if parts.credential == Credential::Administrator {
-            let current = admin_token.clone();
+        let mut parts = Parts::new(Credential::of_bearer(bearer), source);
+        parts.admin_token = PresentedAdminToken::find(bearer, admin_tokens);
+        if parts.admin_token.is_some() {
+            parts.credential = Credential::Administrator;
             parts.key = CallerKey::Administrator;
-            parts.admin_token = presented.map(|presented| PresentedAdminToken { presented, current });
         } else if let Ok(id) = parts.valid_token(access, now_ms) {
             parts.key = CallerKey::Token(id);
         }
@@ -292,15 +328,15 @@ impl Caller {
     /// Whether the caller presented an administrator token that this member no longer has.
     pub(crate) fn has_replaced_admin_token(&self) -> bool {
         let token = self.0.admin_token.as_ref();
-        token.is_some_and(|token| *token.current.borrow() != Some(token.presented))
+        token.is_some_and(|token| token.is_replaced_by(*token.current.borrow()))
     }
 
     /// Waits until [`Caller::has_replaced_admin_token`] is true.
     pub(crate) async fn admin_token_replaced(&self) {
-        if let Some(PresentedAdminToken { presented, current }) = &self.0.admin_token {
-            let mut current = current.clone();
+        if let Some(token) = &self.0.admin_token {
+            let mut current = token.current.clone();
             // Boxed, so that the streams of all other callers need no memory for it.
-            let replaced = Box::pin(current.wait_for(|current| *current != Some(*presented)));
+            let replaced = Box::pin(current.wait_for(|current| token.is_replaced_by(*current)));
             if replaced.await.is_ok() {
                 return;
             }
@@ -355,9 +391,8 @@ mod tests {
     fn administrator_token_is_recognized_without_surrounding_white_space() {
         let secret = "0123456789abcdef0123456789abcdef";
         let admin = AdminToken::parse(&format!("  {secret}\r\n")).unwrap();
-        assert_eq!(Credential::of_bearer(secret, Some(admin)), Credential::Administrator);
-        assert!(matches!(Credential::of_bearer(secret, None), Credential::Imported(_)));
-        assert_eq!(Credential::of_bearer(&secret[1..], Some(admin)), Credential::Malformed);
+        assert!(admin.accepts(hash(secret.as_bytes())));
+        assert!(!admin.accepts(hash(&secret.as_bytes()[1..])));
         assert_eq!(
             AdminToken::parse("0123456789abcdef0123456789abcde\n"),
             Err(InvalidAdminToken)
@@ -370,7 +405,7 @@ mod tests {
         let access = Access::default();
         for replacement in [None, AdminToken::parse(&secret.to_uppercase()).ok()] {
             let (file, token) = watch::channel(AdminToken::parse(secret).ok());
-            let caller = Caller::of_bearer(secret, RequestSource::default(), &token, &access, 0);
+            let caller = Caller::of_bearer(secret, RequestSource::default(), &[&token], &access, 0);
             assert!(caller.grants(&access, 0).is_ok());
             assert_eq!(caller.admin_token_replaced().now_or_never(), None);
             file.send_replace(replacement);
@@ -382,6 +417,21 @@ mod tests {
     }
 
     #[test]
+    fn administrator_keeps_its_permissions_until_the_rotation_drops_its_secret() {
+        let access = Access::default();
+        let (file, token) = watch::channel(Some(AdminToken::of_secrets("old", None)));
+        let caller = Caller::of_bearer("old", RequestSource::default(), &[&token], &access, 0);
+        for (first, second, is_accepted) in [
+            ("old", Some("new"), true),
+            ("new", Some("old"), true),
+            ("new", None, false),
+        ] {
+            file.send_replace(Some(AdminToken::of_secrets(first, second)));
+            assert_eq!(caller.grants(&access, 0).is_ok(), is_accepted, "{first} and {second:?}");
+        }
+    }
+
+    #[test]
     fn invented_secret_has_no_id_and_counts_towards_its_address() {
         let secret = "6f1c2a9e-41d7-4b0a-9c53-0e8d7b2f6a14";
         let (access, address) = (Access::default(), SocketAddr::from(([10, 0, 0, 1], 1)));
@@ -389,7 +439,7 @@ mod tests {
             address: Some(address),
             ..RequestSource::default()
         };
-        let caller = Caller::of_bearer(secret, source, &watch::channel(None).1, &access, 0);
+        let caller = Caller::of_bearer(secret, source, &[], &access, 0);
         assert_eq!(caller.grants(&access, 0).err(), Some(TokenProblem::NotImported));
         assert_eq!(
             (caller.key(), caller.token_id()),
@@ -402,7 +452,7 @@ mod tests {
     #[test]
     fn secret_of_a_token_is_not_part_of_its_credential() {
         let token = TokenText::new(TokenId::from_random(7), [0xab; 32]);
-        let credential = Credential::of_bearer(&token.reveal(), None);
+        let credential = Credential::of_bearer(&token.reveal());
         assert!(matches!(credential, Credential::Token(id, _) if id == token.id()));
         assert!(!format!("{credential:?}").contains("abab"));
     }

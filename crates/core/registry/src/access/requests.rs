@@ -46,9 +46,16 @@ impl Registry {
             consensus,
             clock,
             admin_token,
+            secret_token,
             ..
         } = &*self.shared;
-        Caller::of_bearer(bearer, source, admin_token, consensus.view().access(), clock.wall_ms())
+        // Under other names, the connection may pass a proxy, or trust an authority that is not the cluster's.
+        let admin_tokens: &[_] = if source.is_by_cluster_name {
+            &[admin_token, secret_token]
+        } else {
+            &[admin_token]
+        };
+        Caller::of_bearer(bearer, source, admin_tokens, consensus.view().access(), clock.wall_ms())
     }
 
     /// The caller without a token on a port whose token file contains `bearer`. An administrator token looks like an
@@ -56,7 +63,7 @@ impl Registry {
     pub fn authenticate_by_default(&self, bearer: &str, source: RequestSource) -> Caller {
         let caller = self.authenticate(Some(bearer), source);
         if caller.is_administrator() && bearer.parse::<TokenText>().is_err() {
-            return Caller::new(Credential::of_bearer(bearer, None), caller.source().clone());
+            return Caller::new(Credential::of_bearer(bearer), caller.source().clone());
         }
         caller
     }
@@ -150,6 +157,10 @@ impl CallerRegistry {
             if !peer_network_is_private && let Err(error) = self.check_peer_ports().await {
                 return Err(self.refuse(&target_of(&command), error, time_left).await);
             }
+        } else if let Err(error) = self.check_all_may_open().await {
+            let manage_access = Permission::Cluster(ClusterAction::ManageAccess);
+            self.authorize_write(&manage_access.into(), &deadline).await?;
+            return Err(self.refuse(&target_of(&command), error, time_left).await);
         }
         self.write(&command, Retry::Idempotent, &deadline, changed).await
     }
@@ -298,6 +309,22 @@ impl CallerRegistry {
         let command = Command::RevokeToken { id };
         let deadline = self.shared.deadline(time_left);
         self.write(&command, Retry::NotIdempotent, &deadline, removed).await
+    }
+
+    /// Fails with the members that do not serve while access is open. One that does not respond stays closed.
+    async fn check_all_may_open(&self) -> Result<(), Error> {
+        let mut members = self.shared.membership.versions().await;
+        members.retain(|member| member.report.as_ref().is_ok_and(|report| report.refuses_open_access));
+        if members.is_empty() {
+            return Ok(());
+        }
+        let labels = members
+            .iter()
+            .map(|member| format!("member {}", self.shared.consensus.label(member.id)));
+        Err(refused(&format!(
+            "open access needs `insecure`, and no `enforce_access`, on all members: change the configuration of {}",
+            labels.collect::<Vec<_>>().join(", ")
+        )))
     }
 
     /// Fails with the members that accept plain text on their peer port.

@@ -66,8 +66,10 @@ impl Shared {
                 advice,
             ));
         }
-        // An outage already explains it.
-        if !status.ready && Verdict::of(&problems) != Verdict::Unavailable {
+        if let Some(obstacle) = self.access_policy.obstacle(&self.consensus.view()) {
+            problems.push(own(ProblemKind::NotReady, "serves no clients", obstacle));
+        } else if !status.ready && Verdict::of(&problems) != Verdict::Unavailable {
+            // An outage would already explain it.
             let fault = "is not ready: it has not caught up with a leader";
             let advice = "wait if it has just started; otherwise check its log and its link to the leader";
             problems.push(own(ProblemKind::NotReady, fault, advice));

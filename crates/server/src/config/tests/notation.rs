@@ -63,11 +63,11 @@ fn paths_may_begin_with_the_home_directory() {
 
 #[test]
 fn addresses_need_no_port_and_networks_no_prefix_length() {
-    let full = "data_dir = 'd'\nlisten_client = '0.0.0.0:9300'\nadvertise_client = 'a:9300'\n\
+    let full = "insecure = true\ndata_dir = 'd'\nlisten_client = '0.0.0.0:9300'\nadvertise_client = 'a:9300'\n\
                 listen_peer = '[::]:7400'\nadvertise_peer = 'a:7400'\npeers = ['a:7400', 'b:7400', 'c:1']\n\
                 trusted_proxies = ['10.0.0.5/32']\nprobe_allow = ['::1/128']\nprobe_refuse = ['10.0.0.6/32']\n\
                 trace_endpoint = 'localhost:4317'\n";
-    let short = "data_dir = 'd'\nlisten_client = '0.0.0.0:9300'\nadvertise_client = 'a'\n\
+    let short = "insecure = true\ndata_dir = 'd'\nlisten_client = '0.0.0.0:9300'\nadvertise_client = 'a'\n\
                  listen_peer = '[::]'\nadvertise_peer = 'a'\npeers = 'a, b c:1,'\n\
                  trusted_proxies = '10.0.0.5'\nprobe_allow = ['::1', '']\nprobe_refuse = [' 10.0.0.6']\n\
                  trace_endpoint = 'localhost'\n";

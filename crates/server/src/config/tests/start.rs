@@ -70,20 +70,6 @@ fn rejoin_needs_other_nodes() {
 }
 
 #[test]
-fn enforce_access_needs_an_administrator_and_a_protected_peer_port() {
-    let directory = tempfile::tempdir().unwrap();
-    let token = directory.path().join("token");
-    fs::write(&token, "0123456789abcdef".repeat(4)).unwrap();
-    let error = load("enforce_access = true").unwrap_err();
-    assert!(error.contains("requires admin_token_file"), "{error}");
-    let with_token = format!("enforce_access = true\nadmin_token_file = \"{}\"", token.display());
-    let error = load(&with_token).unwrap_err();
-    assert!(error.contains("requires TLS on the peer port"), "{error}");
-    let config = load(&format!("{with_token}\npeer_network_is_private = true")).unwrap();
-    assert!(config.access().enforces_access());
-}
-
-#[test]
 fn spare_joins_its_peers_and_invalid_settings_are_named() {
     let config = load("peers = ['a:1']\nspare = true\nzone = 'b'").unwrap();
     let StartMode::Join { role, .. } = config.start_mode() else {

@@ -1,6 +1,7 @@
-//! TLS settings, and the errors about them.
+//! The settings for TLS and access, and the errors about them.
 
 use quorate_certificates::Authority;
+use quorate_registry::AccessPolicy;
 use quorate_tls::TlsMode;
 use tempfile::TempDir;
 
@@ -16,6 +17,9 @@ impl Files {
         authority.write(directory.path());
         authority.server(&["127.0.0.1"]).write(directory.path(), "server");
         authority.peer().write(directory.path(), "peer");
+        for name in ["secret", "token"] {
+            fs::write(directory.path().join(name), "0123456789abcdef".repeat(4)).unwrap();
+        }
         Self(directory)
     }
 
@@ -35,6 +39,87 @@ impl Files {
 
 const CLIENT: &str = "tls_cert_file = \"DIR/server.crt\"\ntls_key_file = \"DIR/server.key\"\n";
 const PEER: &str = "peer_tls_cert_file = \"DIR/peer.crt\"\npeer_tls_key_file = \"DIR/peer.key\"\n";
+const PEER_CA: &str = "peer_tls_client_ca_file = 'DIR/ca.crt'\n";
+const SECRET: &str = "secret_file = 'DIR/secret'\n";
+const INSECURE: &str = "insecure = true\n";
+const ENFORCE: &str = "enforce_access = true\n";
+const ADMIN: &str = "admin_token_file = 'DIR/token'\n";
+const PRIVATE: &str = "peer_network_is_private = true\n";
+const EXPOSED: &str = "listen_client = '10.0.1.1:7300'\nlisten_peer = '10.0.1.1:7400'\n";
+
+#[test]
+fn access_is_open_only_on_loopback_or_by_choice() {
+    let files = Files::new();
+    for (lines, expected) in [
+        (&[""][..], Ok(AccessPolicy::Open)),
+        (&[EXPOSED, INSECURE], Ok(AccessPolicy::Open)),
+        (&[EXPOSED, SECRET, INSECURE], Ok(AccessPolicy::Open)),
+        (&[SECRET], Ok(AccessPolicy::Enforce)),
+        (&[EXPOSED, SECRET], Ok(AccessPolicy::Enforce)),
+        (&[EXPOSED, ENFORCE, ADMIN, PRIVATE, INSECURE], Ok(AccessPolicy::Enforce)),
+        (&[EXPOSED, PRIVATE], Ok(AccessPolicy::Undecided)),
+        (&[EXPOSED, CLIENT, PEER, PEER_CA], Ok(AccessPolicy::Undecided)),
+        (&[EXPOSED], Err("--secret-file")),
+        (&[EXPOSED, CLIENT], Err("--insecure")),
+        (
+            &["listen_dns = '0.0.0.0:53'"],
+            Err("listen_dns in file FILE is 0.0.0.0:53"),
+        ),
+        (&["listen_consul = '[::]:8500'"], Err("listen_consul")),
+        (&["listen_eureka = '10.0.1.1:8761'"], Err("listen_eureka")),
+        (
+            &[EXPOSED, SECRET, "peer_tls_mode = 'optional'"],
+            Err("lets any program join"),
+        ),
+        (&[ENFORCE, PRIVATE], Err("requires secret_file or admin_token_file")),
+        (&[ENFORCE, ADMIN], Err("requires TLS on the peer port")),
+        (&[SECRET, "tls_mode = 'off'"], Err("a member with secret_file uses TLS")),
+        (
+            &["secret_file = 'DIR/ca.crt'"],
+            Err("DIR/ca.crt: line 1 is not a cluster secret"),
+        ),
+        (&[SECRET, "tls_names = ['https://a:1/b']"], Err("tls_names")),
+    ] {
+        let policy = files.load(&lines.concat()).map(|config| config.access().policy());
+        match expected {
+            Ok(expected) => assert_eq!(policy, Ok(expected), "{lines:?}"),
+            Err(part) => assert!(
+                policy.as_ref().is_err_and(|it| it.contains(part)),
+                "{lines:?}: {policy:?}"
+            ),
+        }
+    }
+}
+
+#[test]
+fn insecure_makes_only_the_tls_of_the_secret_optional() {
+    let files = Files::new();
+    let modes = |lines: &[&str]| {
+        let config = files.load(&lines.concat()).unwrap();
+        [config.tls().client(), config.tls().peer()].map(TlsConfig::mode)
+    };
+    assert_eq!(modes(&[SECRET]), [TlsMode::Required; 2]);
+    assert_eq!(modes(&[SECRET, INSECURE]), [TlsMode::Optional; 2]);
+    assert_eq!(
+        modes(&[SECRET, INSECURE, CLIENT]),
+        [TlsMode::Required, TlsMode::Optional]
+    );
+}
+
+#[test]
+fn derived_certificate_has_all_names_of_the_member() {
+    let lines = [
+        SECRET,
+        EXPOSED,
+        "advertise_client = 'node-1'\ntls_names = ['registry.example.com']",
+    ];
+    let config = Files::new().load(&lines.concat()).unwrap();
+    let names = config.tls().secret().unwrap().names();
+    assert_eq!(
+        names.join(" "),
+        "10.0.1.1 127.0.0.1 ::1 cluster.quorate localhost node-1 registry.example.com"
+    );
+}
 
 #[test]
 fn tls_is_required_by_default_if_there_is_a_certificate() {
