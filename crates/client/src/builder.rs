@@ -10,7 +10,8 @@ use quorate_proto::request::watch::ProgressInterval;
 use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng};
 
 use crate::{
-    Client, Connector, Error, TcpConnector, TlsOptions,
+    Client, Connector, CredentialsFile, Error, TcpConnector, TlsOptions,
+    access_file::AccessFile,
     clock::SystemClock,
     credentials::{Credentials, TokenSource},
     rpc::{RpcClient, RpcClientParts},
@@ -43,6 +44,7 @@ pub struct Builder {
     connector: Arc<dyn Connector>,
     tls: Option<TlsOptions>,
     token: Option<TokenSource>,
+    access_file: Option<AccessFile>,
     discovers: bool,
     seed: Option<u64>,
     clock: Arc<dyn Clock>,
@@ -65,6 +67,7 @@ impl Builder {
             connector: Arc::new(TcpConnector),
             tls: None,
             token: None,
+            access_file: None,
             discovers: true,
             seed: None,
             clock: Arc::new(SystemClock),
@@ -162,6 +165,23 @@ impl Builder {
         self
     }
 
+    /// Takes the endpoints, the trusted authorities and the token from a file that `quorate token create --credentials`
+    /// has written. It is read again while the client is in use. [`endpoints`](Self::endpoints) and a
+    /// [`token`](Self::token) replace those of the file.
+    #[must_use]
+    pub fn credentials_file(mut self, path: impl Into<PathBuf>) -> Self {
+        self.access_file = Some(AccessFile::Credentials(expand_home(path)));
+        self
+    }
+
+    /// Trusts only members with the cluster secret in this file, and acts as their administrator unless there is a
+    /// [`token`](Self::token). The file is read again while the client is in use. Replaces a credentials file.
+    #[must_use]
+    pub fn secret_file(mut self, path: impl Into<PathBuf>) -> Self {
+        self.access_file = Some(AccessFile::Secret(expand_home(path)));
+        self
+    }
+
     /// Whether to discover the other members through the cluster, and to send frequent writes to the leader. The
     /// default is `true`.
     ///
@@ -219,7 +239,8 @@ impl Builder {
     /// [`Error::InvalidArgument`] without endpoints, or with more than a cluster can have members; if a timeout is zero
     /// or longer than [`DEADLINE_MAX`]; if the progress interval is not between 100 ms and 10 minutes; and if the token
     /// or the TLS options are invalid, or their files cannot be read.
-    pub fn build(self) -> Result<Client, Error> {
+    pub fn build(mut self) -> Result<Client, Error> {
+        let endpoints_file = self.apply_access_file()?;
         let invalid = |message: &str| Error::invalid_argument(message);
         if self.endpoints.is_empty() {
             return Err(invalid(
@@ -252,6 +273,7 @@ impl Builder {
         };
         let rpc = RpcClient::new(RpcClientParts {
             endpoints: self.endpoints.into_iter().map(|url| url.address).collect(),
+            endpoints_file,
             connector,
             credentials: Arc::new(credentials),
             connect_timeout: self.connect_timeout,
@@ -270,6 +292,28 @@ impl Builder {
             watch_options,
             self.clock,
         ))
+    }
+
+    /// Adds the settings of the credentials or the secret. Returns the file if the endpoints are from it.
+    fn apply_access_file(&mut self) -> Result<Option<PathBuf>, Error> {
+        let Some(file) = self.access_file.take() else {
+            return Ok(None);
+        };
+        let mut endpoints_file = None;
+        let mut uses_tls = true;
+        if let AccessFile::Credentials(path) = &file {
+            let credentials = CredentialsFile::read(path)?;
+            uses_tls = credentials.uses_tls();
+            if self.endpoints.is_empty() {
+                self.endpoints = credentials.endpoints;
+                endpoints_file = Some(path.clone());
+            }
+        }
+        if uses_tls {
+            self.tls.get_or_insert_default().access_file = Some(file.clone());
+        }
+        self.token.get_or_insert(TokenSource::Access(file));
+        Ok(endpoints_file)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::{
     fmt,
-    path::{Path, PathBuf},
+    path::PathBuf,
     sync::{
         Mutex, PoisonError,
         atomic::{AtomicBool, Ordering},
@@ -15,10 +15,10 @@ use quorate_files::{display_path, read_text};
 use quorate_model::{MemberAddress, Owner};
 use tokio::time::Instant;
 
-use crate::Error;
+use crate::{Error, access_file::AccessFile};
 
 /// How often a token file is read while the client is in use. Operators revoke the previous token later than that.
-const READ_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const READ_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The shortest text that members accept as a token.
 const LEN_MIN: usize = 32;
@@ -39,6 +39,8 @@ pub(crate) enum TokenSource {
     Text(String),
     /// A file with the token.
     File(PathBuf),
+    /// A file with credentials, or with the cluster secret.
+    Access(AccessFile),
 }
 
 /// The token and the id of a client, as header values.
@@ -62,7 +64,7 @@ enum Token {
 /// A token that is read again while the client is in use, so that it can be replaced without a restart.
 #[derive(Debug)]
 struct TokenFile {
-    path: PathBuf,
+    source: TokenSource,
     current: Mutex<CurrentToken>,
 }
 
@@ -76,12 +78,28 @@ struct CurrentToken {
 
 // === impl TokenSource ===
 
+impl TokenSource {
+    fn read(&self) -> Result<HeaderValue, String> {
+        match self {
+            Self::Text(text) => parse_token(text).map_err(|problem| format!("the token is invalid: {problem}")),
+            Self::File(path) => {
+                let shown = || display_path(path);
+                let text =
+                    read_text(path).map_err(|error| format!("cannot read the token file {}: {error}", shown()))?;
+                parse_token(&text).map_err(|problem| format!("the token in {} is invalid: {problem}", shown()))
+            }
+            Self::Access(file) => Ok(parse_token(&file.token()?)?),
+        }
+    }
+}
+
 /// Hides the token.
 impl fmt::Debug for TokenSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Text(_) => f.write_str("Text(…)"),
             Self::File(path) => f.debug_tuple("File").field(&display_path(path)).finish(),
+            Self::Access(file) => file.fmt(f),
         }
     }
 }
@@ -94,18 +112,15 @@ impl Credentials {
         let invalid = |message| Error::InvalidArgument { message };
         let token = match source {
             None => Token::None,
-            Some(TokenSource::Text(text)) => {
-                let header = parse(&text).map_err(|problem| invalid(format!("the token is invalid: {problem}")))?;
-                Token::Text(header)
-            }
-            Some(TokenSource::File(path)) => {
-                let header = read(&path).map_err(invalid)?;
+            Some(source @ TokenSource::Text(_)) => Token::Text(source.read().map_err(invalid)?),
+            Some(source) => {
+                let header = source.read().map_err(invalid)?;
                 let current = Mutex::new(CurrentToken {
                     header,
                     read_at: Instant::now(),
                     is_usable: true,
                 });
-                Token::File(TokenFile { path, current })
+                Token::File(TokenFile { source, current })
             }
         };
         Ok(Self {
@@ -169,7 +184,7 @@ impl TokenFile {
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
         if current.read_at.elapsed() >= READ_INTERVAL {
             current.read_at = Instant::now();
-            let found = read(&self.path);
+            let found = self.source.read();
             if let Err(problem) = &found
                 && current.is_usable
             {
@@ -184,14 +199,8 @@ impl TokenFile {
     }
 }
 
-fn read(path: &Path) -> Result<HeaderValue, String> {
-    let text =
-        read_text(path).map_err(|error| format!("cannot read the token file {}: {error}", display_path(path)))?;
-    parse(&text).map_err(|problem| format!("the token in {} is invalid: {problem}", display_path(path)))
-}
-
 /// Converts a token to a header value. Errors do not contain it.
-fn parse(text: &str) -> Result<HeaderValue, &'static str> {
+pub(crate) fn parse_token(text: &str) -> Result<HeaderValue, &'static str> {
     let text = text.trim();
     if text.len() < LEN_MIN {
         return Err("it has fewer than 32 characters; copy it completely");

@@ -6,6 +6,8 @@ use quorate_model::MemberUrl;
 
 use crate::{Builder, Error, TlsOptions};
 
+const CREDENTIALS: &str = "QUORATE_CREDENTIALS";
+const SECRET_FILE: &str = "QUORATE_SECRET_FILE";
 const ENDPOINTS: &str = "QUORATE_ENDPOINTS";
 const NAMESPACE: &str = "QUORATE_NAMESPACE";
 const TLS: &str = "QUORATE_TLS";
@@ -26,6 +28,8 @@ impl Builder {
     ///
     /// | Variable | Meaning |
     /// |---|---|
+    /// | `QUORATE_CREDENTIALS` | A [credentials file](Self::credentials_file), which is all that a program needs. |
+    /// | `QUORATE_SECRET_FILE` | The [cluster secret](Self::secret_file), unless there are credentials. |
     /// | `QUORATE_ENDPOINTS` | Client addresses of members, separated by commas. The default port is 7300. With `https://`, the client uses TLS. |
     /// | `QUORATE_NAMESPACE` | The namespace. |
     /// | `QUORATE_TLS` | `true`: use TLS with the certificate authorities of the operating system. |
@@ -43,7 +47,11 @@ impl Builder {
 }
 
 fn from_variables(variables: Variables<'_>) -> Result<Builder, Error> {
-    let mut builder = Builder::new();
+    let mut builder = match (path(variables, CREDENTIALS), path(variables, SECRET_FILE)) {
+        (Some(file), _) => Builder::new().credentials_file(file),
+        (None, Some(file)) => Builder::new().secret_file(file),
+        (None, None) => Builder::new(),
+    };
     if let Some(text) = text(variables, ENDPOINTS)? {
         let urls = MemberUrl::parse_list(&text);
         builder = builder.urls(urls.map_err(|problem| invalid(ENDPOINTS, &problem.to_string()))?);

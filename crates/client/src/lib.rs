@@ -203,12 +203,14 @@
 //! runtime ends, the client no longer renews existing leases, only those that it is granted afterwards. Connections are
 //! reopened on the new runtime.
 
+mod access_file;
 mod builder;
 mod client;
 mod clock;
 mod connector;
 mod cooldown;
 mod credentials;
+mod credentials_file;
 mod environment;
 mod error;
 pub mod keys;
@@ -243,6 +245,7 @@ pub use quorate_tls::TlsMode;
 pub use builder::{Builder, CONNECT_TIMEOUT_DEFAULT, DEADLINE_DEFAULT, DEADLINE_MAX, PROGRESS_INTERVAL_DEFAULT};
 pub use client::{Client, EventQuery, LeaseOptions, PointInTime, SnapshotStream, TimelineFollower};
 pub use connector::{Connecting, Connector, TcpConnector};
+pub use credentials_file::CredentialsFile;
 pub use error::Error;
 pub use lease_keeper::KeepAliveState;
 pub use register_options::RegisterOptions;

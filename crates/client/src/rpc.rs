@@ -4,6 +4,7 @@ use std::{
     any::Any,
     future::pending,
     num::NonZeroU64,
+    path::PathBuf,
     pin::Pin,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
@@ -95,6 +96,8 @@ pub(crate) struct CallOutcome<T> {
 pub(crate) struct RpcClientParts {
     /// The configured client addresses of members. At least one.
     pub(crate) endpoints: Vec<MemberAddress>,
+    /// The credentials file with these addresses, if they are from one.
+    pub(crate) endpoints_file: Option<PathBuf>,
     pub(crate) connector: Arc<dyn Connector>,
     /// The token that all requests contain.
     pub(crate) credentials: Arc<Credentials>,
@@ -154,7 +157,7 @@ impl RpcClient {
         };
         let members = MemberPool::new(parts.endpoints, parts.cluster_id, parts.discovers, factory);
         Self {
-            members: Arc::new(members),
+            members: Arc::new(members.following(parts.endpoints_file)),
             affinity: Mutex::default(),
             probes: Mutex::default(),
             comparisons: Mutex::default(),

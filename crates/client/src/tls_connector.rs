@@ -9,29 +9,36 @@ use std::{
 
 use quorate_files::read_bytes;
 use quorate_model::MemberAddress;
-use quorate_tls::{ClientConfig, Identity, Roots, ServerName, TlsError, Validity, client_config, connect, explain};
+use quorate_tls::{
+    ClientConfig, Identity, Roots, ServerName, Validity, client_config, connect, explain, is_unknown_authority,
+};
 
-use crate::{BoxIo, Connecting, Connector, Error, TlsOptions};
+use crate::{BoxIo, Connecting, Connector, Error, TlsOptions, access_file::AccessFile};
 
 /// Adds TLS to the connections of another connector.
 pub(crate) struct TlsConnector {
     inner: Arc<dyn Connector>,
     options: TlsOptions,
-    /// The expected name. By default, it is the host of each member.
-    server_name: Option<ServerName<'static>>,
     current: Mutex<CurrentConfig>,
 }
 
 /// The settings for new connections. They are replaced only if the files have changed, because they contain the
 /// sessions that can be resumed. These are not valid with other certificates.
 struct CurrentConfig {
-    config: Arc<ClientConfig>,
-    /// The validity of the client's certificate, if it has one.
-    validity: Option<Validity>,
+    loaded: Arc<Loaded>,
     /// The content of the files.
     content: Option<ContentHash>,
     /// The last content that was unusable.
     unusable: Option<ContentHash>,
+}
+
+/// The settings that result from the options and their files.
+struct Loaded {
+    config: Arc<ClientConfig>,
+    /// The expected name. By default, it is the host of each member.
+    server_name: Option<ServerName<'static>>,
+    /// The validity of the client's certificate, if it has one.
+    validity: Option<Validity>,
 }
 
 /// A hash of the content of all files, to detect changes.
@@ -48,19 +55,13 @@ impl TlsConnector {
             let message = "the connector already encrypts connections; remove it or the TLS options";
             return Err(invalid(message.to_owned()));
         }
-        let server_name = options.server_name.clone().map(|name| {
-            let parsed = ServerName::try_from(name.clone());
-            parsed.map_err(|_| invalid(format!("the server name {name:?} is not a DNS name or an IP address")))
-        });
         let content = ContentHash::of(&options);
-        let (config, validity) = load(&options).map_err(|error| invalid(format!("cannot configure TLS: {error}")))?;
+        let loaded = Loaded::read(&options).map_err(|error| invalid(format!("cannot configure TLS: {error}")))?;
         Ok(Self {
             inner,
-            server_name: server_name.transpose()?,
             options,
             current: Mutex::new(CurrentConfig {
-                config,
-                validity,
+                loaded: Arc::new(loaded),
                 content,
                 unusable: None,
             }),
@@ -69,20 +70,20 @@ impl TlsConnector {
 
     /// Returns the settings for a new connection. Reads the files again if they have changed. They are small, and new
     /// connections are rare.
-    fn config(&self) -> Arc<ClientConfig> {
+    fn loaded(&self) -> Arc<Loaded> {
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
         // A file that cannot be read is probably being replaced.
         let found = ContentHash::of(&self.options);
         if found.is_some() && found != current.content {
-            let check = |validity: &Option<Validity>| validity.as_ref().map_or(Ok(()), Validity::check_now);
-            let loaded = load(&self.options).and_then(|(config, validity)| match check(&validity) {
+            let loaded = Loaded::read(&self.options).and_then(|loaded| match loaded.check_validity() {
                 // A certificate that is not valid yet is used for a later connection.
-                Err(problem) if check(&current.validity).is_ok() => Err(problem),
-                Ok(()) | Err(_) => Ok((config, validity)),
+                Err(problem) if current.loaded.check_validity().is_ok() => Err(problem),
+                Ok(()) | Err(_) => Ok(loaded),
             });
             match loaded {
-                Ok((config, validity)) => {
-                    (current.config, current.validity, current.content) = (config, validity, found);
+                Ok(loaded) => {
+                    current.loaded = Arc::new(loaded);
+                    current.content = found;
                 }
                 Err(error) if current.unusable != found => {
                     tracing::warn!("changed TLS files are unusable, the previous version stays in use: {error}");
@@ -91,36 +92,25 @@ impl TlsConnector {
                 Err(_) => {}
             }
         }
-        Arc::clone(&current.config)
+        Arc::clone(&current.loaded)
     }
-
-    fn name_of(&self, address: &MemberAddress) -> io::Result<ServerName<'static>> {
-        if let Some(name) = &self.server_name {
-            return Ok(name.clone());
-        }
-        match address.host().ip() {
-            Some(ip) => Ok(ip.into()),
-            None => ServerName::try_from(address.host().to_string()).map_err(io::Error::other),
-        }
-    }
-}
-
-fn load(options: &TlsOptions) -> Result<(Arc<ClientConfig>, Option<Validity>), TlsError> {
-    let roots = options.ca_file.as_deref().map_or_else(Roots::system, Roots::read)?;
-    let files = options.client_certificate.as_ref();
-    let identity = files.map(|files| Identity::read(&files.certificate, &files.key));
-    let identity = identity.transpose()?;
-    let validity = identity.as_ref().map(|identity| identity.validity().clone());
-    Ok((client_config(&roots, identity.as_ref())?, validity))
 }
 
 impl Connector for TlsConnector {
     fn connect(&self, address: &MemberAddress) -> Connecting {
-        let (connecting, config, name) = (self.inner.connect(address), self.config(), self.name_of(address));
+        let connecting = self.inner.connect(address);
+        let loaded = self.loaded();
+        let name = loaded.name_of(address);
+        let access_file = self.options.access_file.clone();
         Box::pin(async move {
-            let (name, io) = (name?, connecting.await?);
-            let connected = connect(io, config, name).await;
-            let stream = connected.map_err(|error| explain_handshake(&error))?;
+            let name = name?;
+            let connected = connect(connecting.await?, Arc::clone(&loaded.config), name).await;
+            let stream = connected.map_err(|error| match access_file {
+                Some(file) if is_unknown_authority(&error) => {
+                    io::Error::new(error.kind(), file.explain_unknown_authority())
+                }
+                Some(_) | None => explain_handshake(&error),
+            })?;
             Ok(Box::pin(stream) as BoxIo)
         })
     }
@@ -145,6 +135,48 @@ impl fmt::Debug for TlsConnector {
             .field("inner", &self.inner)
             .field("options", &self.options)
             .finish_non_exhaustive()
+    }
+}
+
+// === impl Loaded ===
+
+impl Loaded {
+    fn read(options: &TlsOptions) -> Result<Self, Box<dyn std::error::Error>> {
+        let trust = options.access_file.as_ref().map(AccessFile::trust);
+        let trust = trust.transpose()?.unwrap_or_default();
+        let server_name = trust.server_name.or_else(|| options.server_name.clone()).map(|name| {
+            let parsed = ServerName::try_from(name.clone());
+            parsed.map_err(|_| format!("the server name {name:?} is not a DNS name or an IP address"))
+        });
+        let server_name = server_name.transpose()?;
+        let roots = match (&trust.ca, &options.ca_file) {
+            (Some(pem), _) => Roots::from_pem(pem),
+            (None, Some(file)) => Roots::read(file),
+            (None, None) => Roots::system(),
+        };
+        let roots = roots?;
+        let files = options.client_certificate.as_ref();
+        let identity = files.map(|files| Identity::read(&files.certificate, &files.key));
+        let identity = identity.transpose()?;
+        Ok(Self {
+            config: client_config(&roots, identity.as_ref())?,
+            server_name,
+            validity: identity.map(|identity| identity.validity().clone()),
+        })
+    }
+
+    fn check_validity(&self) -> Result<(), Box<dyn std::error::Error>> {
+        Ok(self.validity.as_ref().map_or(Ok(()), Validity::check_now)?)
+    }
+
+    fn name_of(&self, address: &MemberAddress) -> io::Result<ServerName<'static>> {
+        if let Some(name) = &self.server_name {
+            return Ok(name.clone());
+        }
+        match address.host().ip() {
+            Some(ip) => Ok(ip.into()),
+            None => ServerName::try_from(address.host().to_string()).map_err(io::Error::other),
+        }
     }
 }
 

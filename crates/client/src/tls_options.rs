@@ -7,6 +7,8 @@ use std::{
 
 use quorate_files::{display_path, expand_home};
 
+use crate::access_file::AccessFile;
+
 /// Settings for connections with TLS, see [`Builder::tls`](crate::Builder::tls). By default, members need a certificate
 /// of an authority that the operating system trusts.
 ///
@@ -31,6 +33,8 @@ pub struct TlsOptions {
     pub(crate) ca_file: Option<PathBuf>,
     pub(crate) client_certificate: Option<CertificateFiles>,
     pub(crate) server_name: Option<String>,
+    /// What this file has takes precedence.
+    pub(crate) access_file: Option<AccessFile>,
 }
 
 /// The files of a certificate and its key.
@@ -84,6 +88,9 @@ impl TlsOptions {
     pub(crate) fn files(&self) -> impl Iterator<Item = &Path> {
         let certificate = self.client_certificate.iter();
         let certificate = certificate.flat_map(|files| [files.certificate.as_path(), files.key.as_path()]);
-        self.ca_file.as_deref().into_iter().chain(certificate)
+        let authorities = self.ca_file.as_deref().into_iter();
+        authorities
+            .chain(self.access_file.as_ref().map(AccessFile::path))
+            .chain(certificate)
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    path::PathBuf,
     ptr,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
@@ -11,7 +12,8 @@ use quorate_model::{ClusterId, LogIndex, MemberAddress, MemberId, limits::MEMBER
 use tokio::{sync::watch, time::Instant};
 
 use crate::{
-    Header,
+    CredentialsFile, Header,
+    credentials::READ_INTERVAL,
     rpc::{ChannelFactory, Election, MemberChannel},
 };
 
@@ -24,8 +26,8 @@ const REFRESH_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// The channels to all known members, and the order in which they are tried.
 #[derive(Debug)]
 pub(super) struct MemberPool {
-    /// Never removed.
-    configured: Vec<Arc<MemberChannel>>,
+    /// The credentials file with the configured addresses, if they are from one.
+    endpoints_file: Option<PathBuf>,
     /// Whether the cluster id was configured. Then no other cluster is accepted.
     is_pinned: bool,
     /// Whether to discover further members, and to send writes to the leader directly.
@@ -36,9 +38,13 @@ pub(super) struct MemberPool {
     election: watch::Sender<Option<Arc<Election>>>,
 }
 
-/// Information received from the cluster.
+/// Information received from the cluster, and the configured members.
 #[derive(Debug, Default)]
 struct Discovered {
+    /// Change only with the credentials file.
+    configured: Vec<Arc<MemberChannel>>,
+    /// When that file was read.
+    file_read_at: Option<Instant>,
     /// The cluster that the client uses.
     cluster: Option<ClusterId>,
     /// Channels to discovered members that are not configured: at most [`MEMBERS_MAX`].
@@ -69,17 +75,24 @@ impl MemberPool {
         let endpoints = endpoints
             .into_iter()
             .map(|address| Arc::new(MemberChannel::new(address, factory.clone())));
+        let configured = endpoints.collect();
         Self {
-            configured: endpoints.collect(),
+            endpoints_file: None,
             is_pinned: cluster.is_some(),
             discovers,
             factory,
             discovered: Mutex::new(Discovered {
+                configured,
                 cluster,
                 ..Discovered::default()
             }),
             election: watch::Sender::default(),
         }
+    }
+
+    /// Follows the endpoints in a credentials file.
+    pub(super) fn following(self, endpoints_file: Option<PathBuf>) -> Self {
+        Self { endpoints_file, ..self }
     }
 
     /// Returns the latest election that any member has reported.
@@ -95,9 +108,10 @@ impl MemberPool {
     /// Whether `channel` leads to the only endpoint, and no member is known to advertise that address.
     pub(super) fn may_be_load_balancer(&self, channel: &MemberChannel) -> bool {
         let address = channel.address();
-        let is_advertised = self.discovered().members.values().any(|other| other == address)
+        let discovered = self.discovered();
+        let is_advertised = discovered.members.values().any(|other| other == address)
             || self.election().is_some_and(|latest| latest.was_won_by(address, None));
-        !is_advertised && matches!(&self.configured[..], [only] if only.address() == address)
+        !is_advertised && matches!(&discovered.configured[..], [only] if only.address() == address)
     }
 
     /// Prefers the member that reported `election` to `channel`, on which a request was abandoned.
@@ -114,9 +128,9 @@ impl MemberPool {
     /// only forward them. Then come the member that responded last and those after it in the list. Members that did not
     /// respond, or that belong to another cluster, come last.
     pub(super) fn by_preference(&self, for_write: bool) -> Vec<Arc<MemberChannel>> {
-        let discovered = self.discovered();
-        let mut channels: Vec<Arc<MemberChannel>> =
-            self.configured.iter().chain(&discovered.channels).cloned().collect();
+        let mut discovered = self.discovered();
+        self.read_endpoints_if_due(&mut discovered);
+        let mut channels: Vec<Arc<MemberChannel>> = discovered.all().cloned().collect();
         let index_of = |address: Option<&MemberAddress>| {
             address.and_then(|address| channels.iter().position(|channel| channel.address() == address))
         };
@@ -150,17 +164,11 @@ impl MemberPool {
         if found == expected {
             return Ok(());
         }
-        if self.is_pinned || !self.have_moved(&discovered, expected, found) {
+        if self.is_pinned || !discovered.have_moved(expected, found) {
             return Err(expected);
         }
         (discovered.cluster, discovered.is_outdated) = (Some(found), true);
         Ok(())
-    }
-
-    fn have_moved(&self, discovered: &Discovered, from: ClusterId, to: ClusterId) -> bool {
-        let moved = self.configured.iter().filter(|channel| channel.cluster() == Some(to));
-        let mut channels = self.configured.iter().chain(&discovered.channels);
-        moved.count() > self.configured.len() / 2 && channels.all(|channel| channel.cluster() != Some(from))
     }
 
     /// Records a response received through `channel`.
@@ -200,7 +208,7 @@ impl MemberPool {
 
     /// Moves requests away from the leader of `old`, and streams as well if it hangs. `source` has reported `new`.
     fn replace_leader(&self, discovered: &mut Discovered, source: &MemberChannel, old: &Election, new: &Election) {
-        let channels: Vec<_> = self.configured.iter().chain(&discovered.channels).cloned().collect();
+        let channels: Vec<_> = discovered.all().cloned().collect();
         for channel in channels.iter().filter(|channel| !ptr::eq(source, Arc::as_ptr(channel))) {
             let (address, id, is_stalled) = (channel.address(), channel.member_id(), channel.is_stalled());
             if new.was_won_by(address, id) {
@@ -281,6 +289,26 @@ impl MemberPool {
         discovered.channels.len() < count
     }
 
+    /// Replaces the configured members by those in the credentials file. The token reports an unusable file.
+    fn read_endpoints_if_due(&self, discovered: &mut Discovered) {
+        let Some(path) = &self.endpoints_file else { return };
+        if discovered.file_read_at.is_some_and(|at| at.elapsed() < READ_INTERVAL) {
+            return;
+        }
+        discovered.file_read_at = Some(Instant::now());
+        let Ok(file) = CredentialsFile::read(path) else { return };
+        let channels = file.endpoints.into_iter().take(MEMBERS_MAX).map(|url| {
+            let known = discovered
+                .all()
+                .find(|channel| *channel.address() == url.address)
+                .cloned();
+            known.unwrap_or_else(|| Arc::new(MemberChannel::new(url.address, self.factory.clone())))
+        });
+        let configured: Vec<_> = channels.collect();
+        (discovered.channels).retain(|channel| !configured.iter().any(|other| Arc::ptr_eq(channel, other)));
+        discovered.configured = configured;
+    }
+
     /// Adds a channel to the leader, which may be a new member.
     fn add_leader(&self, discovered: &mut Discovered) {
         if let Some(address) = discovered.leader.clone() {
@@ -289,8 +317,8 @@ impl MemberPool {
     }
 
     fn add(&self, discovered: &mut Discovered, address: MemberAddress) {
-        let mut channels = self.configured.iter().chain(&discovered.channels);
-        if channels.all(|channel| *channel.address() != address) && discovered.channels.len() < MEMBERS_MAX {
+        let is_new = discovered.all().all(|channel| *channel.address() != address);
+        if is_new && discovered.channels.len() < MEMBERS_MAX {
             discovered
                 .channels
                 .push(Arc::new(MemberChannel::new(address, self.factory.clone())));
@@ -305,6 +333,15 @@ impl MemberPool {
 // === impl Discovered ===
 
 impl Discovered {
+    fn all(&self) -> impl Iterator<Item = &Arc<MemberChannel>> {
+        self.configured.iter().chain(&self.channels)
+    }
+
+    fn have_moved(&self, from: ClusterId, to: ClusterId) -> bool {
+        let moved = self.configured.iter().filter(|channel| channel.cluster() == Some(to));
+        moved.count() > self.configured.len() / 2 && self.all().all(|channel| channel.cluster() != Some(from))
+    }
+
     fn is_refresh_due(&self) -> bool {
         let interval = if self.is_outdated {
             REFRESH_INTERVAL_MIN
