@@ -1,6 +1,10 @@
 //! Command-line arguments, parsed into model types. Invalid values are rejected before a request is sent.
 
-use std::{collections::BTreeSet, path::PathBuf, time::Duration};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
@@ -9,6 +13,7 @@ use quorate_model::{
     DrainTime, Generation, InstanceId, LeaseTtl, MemberAddress, MemberUrl, NamespaceName, Owner, Propagate,
     ServiceName, Tag, Tags,
 };
+use quorate_server::{Config, ConfigOverrides};
 
 use crate::failure::Failure;
 
@@ -37,6 +42,7 @@ mod quota;
 mod read;
 mod register;
 mod run;
+mod secret;
 mod server;
 mod snapshot;
 mod target;
@@ -81,6 +87,7 @@ pub(crate) use quota::{QuotaArgs, QuotaSetArgs, QuotaVerb, UsageArgs};
 pub(crate) use read::{InstancesArgs, ReadArgs, ResolveArgs, ServicesArgs};
 pub(crate) use register::RegisterArgs;
 pub(crate) use run::RunArgs;
+pub(crate) use secret::{SecretArgs, SecretCreateArgs, SecretVerb};
 pub(crate) use server::ServerArgs;
 pub(crate) use snapshot::{RestoreArgs, SaveArgs, SnapshotArgs, SnapshotVerb};
 pub(crate) use target::TargetArgs;
@@ -112,7 +119,7 @@ pub(crate) struct Cli {
 pub(crate) struct GlobalArgs {
     /// Client addresses of members, tried in this order.
     ///
-    /// The default is a server on this machine, then the members of `quorate dev`. With `https://`, the connections use
+    /// The default is those of the credentials, or a server on this machine and then the members of `quorate dev`. With `https://`, the connections use
     /// TLS.
     #[arg(
         long,
@@ -124,6 +131,8 @@ pub(crate) struct GlobalArgs {
         default_value = "127.0.0.1:7300,127.0.0.1:7301,127.0.0.1:7302,127.0.0.1:7303"
     )]
     endpoints: Vec<Box<[MemberUrl]>>,
+    #[arg(skip)]
+    pub(crate) endpoints_origin: EndpointsOrigin,
     /// The namespace of the service or key.
     #[arg(long, short, global = true, help_heading = GLOBAL, env = "QUORATE_NAMESPACE", value_name = "NS", default_value_t)]
     pub(crate) namespace: NamespaceName,
@@ -141,6 +150,18 @@ pub(crate) struct GlobalArgs {
     client_id: Option<Owner>,
     #[command(flatten)]
     pub(crate) connection: connection::ConnectionArgs,
+}
+
+/// Where the endpoints of a command come from.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum EndpointsOrigin {
+    /// A flag, a variable or a context.
+    #[default]
+    Given,
+    /// The credentials file.
+    Credentials,
+    /// The default.
+    Default,
 }
 
 /// The output format.
@@ -172,6 +193,10 @@ pub(crate) enum Verb {
     Context(ContextArgs),
     /// Save, inspect or restore snapshots of the cluster state.
     Snapshot(SnapshotArgs),
+    /// Create the cluster secret, or export its certificate authority.
+    ///
+    /// Does not need a cluster.
+    Secret(SecretArgs),
     /// Create and show TLS certificates for members and clients.
     ///
     /// Does not need a cluster.
@@ -412,6 +437,29 @@ pub(crate) struct ManualArgs {
 // === impl GlobalArgs ===
 
 impl GlobalArgs {
+    /// Replaces the default endpoints by those of the credentials, if there are any.
+    pub(crate) fn use_credentials_endpoints(&mut self) -> Result<(), Failure> {
+        if let Some(credentials) = self.connection.credentials()? {
+            self.endpoints = vec![credentials.endpoints.into()];
+            self.endpoints_origin = EndpointsOrigin::Credentials;
+        }
+        Ok(())
+    }
+
+    /// Connects to the member with this configuration if it has the secret, and no option says how to connect.
+    pub(crate) fn default_to_member(&mut self, config: &Path) -> Result<(), Failure> {
+        if self.endpoints_origin != EndpointsOrigin::Default || self.connection.has_options()? {
+            return Ok(());
+        }
+        let config = Config::load(Some(config), &ConfigOverrides::default());
+        let config = config.map_err(|error| Failure::Usage(error.to_string()))?;
+        if let Some(file) = config.tls().secret_file() {
+            self.connection.use_secret(file);
+            self.endpoints = vec![Box::from([config.listeners().client().advertise().clone().into()])];
+        }
+        Ok(())
+    }
+
     /// The endpoints of all lists.
     pub(crate) fn urls(&self) -> Vec<MemberUrl> {
         self.endpoints.concat()
@@ -424,8 +472,13 @@ impl GlobalArgs {
 
     /// A builder for clients with these options.
     pub(crate) fn client_builder(&self) -> Result<Builder, Failure> {
+        // The client follows changes of the credentials only if it has no endpoints of its own.
+        let urls = match self.endpoints_origin {
+            EndpointsOrigin::Credentials => Vec::new(),
+            EndpointsOrigin::Given | EndpointsOrigin::Default => self.urls(),
+        };
         let builder = Client::builder()
-            .urls(self.urls())
+            .urls(urls)
             .namespace(self.namespace.clone())
             .deadline(self.timeout);
         let builder = match &self.client_id {

@@ -25,7 +25,7 @@ const GROUPS: &[(&str, &[&str])] = &[
         "Manage the cluster",
         &["member", "transfer-leader", "upgrade", "snapshot", "quota", "bench"],
     ),
-    ("Secure the cluster", &["tls", "token", "role", "access"]),
+    ("Secure the cluster", &["secret", "token", "role", "access", "tls"]),
     ("Connect other systems", &["mirror", "migrate", "xds"]),
     (
         "Set up this command",
@@ -67,6 +67,8 @@ const EXAMPLES: &[&str] = &[
     "member remove node-3",
     "snapshot save backup.snap",
     "role set resolver 'read default/*'",
+    "secret create quorate.secret",
+    "token create --role web --credentials web.json",
     "token create --role admin --expires-after 1h",
     "migrate check consul://10.0.0.2:8500 --remote-token-file consul.token",
     "migrate copy consul://10.0.0.2:8500 --dry-run",

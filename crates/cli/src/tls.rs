@@ -15,7 +15,7 @@ mod names;
 
 pub(crate) use authority::{authority_files, create_authority};
 pub(crate) use certificate::{Certificate, Usage, read_certificates};
-pub(crate) use files::{CertificateFiles, Existing};
+pub(crate) use files::{CertificateFiles, Existing, write_private};
 pub(crate) use issue::{Purpose, issue};
 pub(crate) use names::{ClientName, HostName};
 

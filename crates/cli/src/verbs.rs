@@ -19,6 +19,7 @@ mod operator;
 mod quota;
 mod read;
 mod run;
+mod secret;
 mod server;
 mod snapshot;
 mod timeline;
@@ -32,6 +33,7 @@ use std::{future::Future, io, path::Path, process::ExitCode, sync::Once, time::D
 use clap::CommandFactory as _;
 use quorate_client::{Builder, Client, ClusterResponse, Error, StatusReport, keys::Keys};
 use quorate_model::{Availability, InstanceId, MemberAddress, NamespaceName, ServiceName};
+use quorate_server::DataDir;
 use tokio::time::timeout;
 
 use crate::{
@@ -51,11 +53,12 @@ const WAIT_NOTICE_DELAY: Duration = Duration::from_secs(2);
 /// Runs a command, and returns its exit code. The caller prints the error.
 pub(crate) fn run(cli: Cli) -> Result<ExitCode, Failure> {
     match cli.verb {
-        Verb::Server(args) => server::run(&args),
+        Verb::Server(args) => server::run(&cli.global, &args),
         Verb::Dev(args) => dev::run(&args),
         Verb::Client(verb) => run_client_verb(cli.global, verb),
         Verb::Context(args) => context::run(cli.global.output, &args),
         Verb::Snapshot(args) => snapshot::run(cli.global, &args),
+        Verb::Secret(args) => secret::run(&cli.global, &args),
         Verb::Tls(args) => tls::run(cli.global.output, &args),
         Verb::Xds(args) => xds::run(cli.global, &args),
         Verb::Bench(args) => bench::run(cli.global, &args),
@@ -82,8 +85,10 @@ fn run_client_verb(global: GlobalArgs, verb: ClientVerb) -> Result<ExitCode, Fai
 
 /// `status --probe`.
 async fn probe(global: &GlobalArgs) -> Result<ExitCode, Failure> {
-    let has_certificate = std::env::var_os("QUORATE_TLS_CERT_FILE").is_some_and(|file| !file.is_empty());
-    let expects_tls = has_certificate || global.connection.tls_options(&global.urls())?.is_some();
+    let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
+    let has_own_secret = variable("QUORATE_DATA_DIR").is_some_and(|it| Path::new(&it).join(DataDir::SECRET).exists());
+    let has_certificate = has_own_secret || variable("QUORATE_TLS_CERT_FILE").is_some();
+    let expects_tls = has_certificate || global.connection.uses_tls(&global.urls())?;
     let mut problems = Vec::new();
     for address in global.addresses() {
         match quorate_server::probe_readiness(&address, expects_tls, global.timeout).await {
@@ -121,6 +126,7 @@ fn with_wait_notice<F: Future>(wait: &PropagateArgs, write: F) -> impl Future<Ou
 struct Context {
     client: Client,
     builder: Builder,
+    global: GlobalArgs,
     endpoints: Vec<MemberAddress>,
     namespace: NamespaceName,
     output: OutputFormat,
@@ -140,9 +146,10 @@ impl Context {
             client: client.map_err(|error| Failure::from_request_error(&error, &endpoints))?,
             builder,
             endpoints,
-            namespace: global.namespace,
+            namespace: global.namespace.clone(),
             output: global.output,
             timeout: global.timeout,
+            global,
         })
     }
 

@@ -61,6 +61,12 @@ pub(crate) struct TokenCreateArgs {
     /// Write the token to a new file that only its owner can read, instead of stdout.
     #[arg(long, value_name = "FILE")]
     pub(crate) out: Option<PathBuf>,
+    /// Write a new file with all that a program needs for `QUORATE_CREDENTIALS`; `-` is stdout.
+    ///
+    /// It has the endpoints of this command, the certificate authorities and the token. A role that does not exist is
+    /// created for the service with its name: it may register this service, and read the namespace.
+    #[arg(long, value_name = "FILE", conflicts_with = "out")]
+    pub(crate) credentials: Option<PathBuf>,
     /// Store the token in this file, instead of generating one. If the cluster has it with these roles, change nothing.
     ///
     /// This generates a token: printf 'qrt_%s_%s' $(openssl rand -hex 6) $(openssl rand -hex 32)
@@ -155,6 +161,8 @@ pub(crate) enum AccessVerb {
     /// accept plain text on their peer port.
     Enforce(AccessEnforceArgs),
     /// Accept all requests again, with or without a token.
+    ///
+    /// Fails unless all members are on loopback without the secret, or have `insecure`.
     Open,
 }
 

@@ -1,14 +1,18 @@
 //! Options for TLS and authentication.
 
-use std::{env, path::PathBuf};
+use std::{
+    env,
+    path::{Path, PathBuf},
+};
 
 use clap::{
     Args,
     builder::{OsStringValueParser, TypedValueParser},
 };
-use quorate_client::{Builder, TlsOptions};
-use quorate_files::{display_path, expand_home, read_text};
+use quorate_client::{Builder, CredentialsFile, TlsOptions};
+use quorate_files::{contains_secret, display_path, expand_home, read_text};
 use quorate_model::{MemberUrl, UrlScheme};
+use quorate_tls::secret::{CLUSTER_NAME, Secrets};
 
 use super::GLOBAL;
 use crate::failure::Failure;
@@ -21,6 +25,14 @@ const TOKEN_FILE: &str = "QUORATE_TOKEN_FILE";
 // The help omits the values of variables that may contain a secret by mistake.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ConnectionArgs {
+    /// A file with the endpoints, the certificate authorities and the token: see `quorate token create`.
+    #[arg(long, global = true, help_heading = GLOBAL, env = "QUORATE_CREDENTIALS", hide_env_values = true, value_name = "FILE", value_parser = path())]
+    credentials_file: Option<PathBuf>,
+    /// The file with the cluster secret: see `quorate secret`.
+    ///
+    /// A command trusts only members with this secret, and acts as the administrator unless it has a token.
+    #[arg(long, global = true, help_heading = GLOBAL, env = "QUORATE_SECRET_FILE", hide_env_values = true, value_name = "FILE", value_parser = path())]
+    secret_file: Option<PathBuf>,
     /// Use TLS. Members need a certificate that this system trusts.
     #[arg(long, global = true, help_heading = GLOBAL, env = "QUORATE_TLS", value_parser = parse_switch)]
     tls: bool,
@@ -67,11 +79,110 @@ fn parse_switch(text: &str) -> Result<bool, &'static str> {
     }
 }
 
+/// Reads certificate authorities that other programs are to get.
+fn read_authorities(path: &Path) -> Result<String, Failure> {
+    let refused = |problem: String| Failure::Usage(format!("cannot copy {}: {problem}", display_path(path)));
+    let text = read_text(path).map_err(|error| refused(error.to_string()))?;
+    if contains_secret(&text) {
+        return Err(refused("it also contains a private key".to_owned()));
+    }
+    Ok(text)
+}
+
 // === impl ConnectionArgs ===
 
 impl ConnectionArgs {
+    /// Lets flags take precedence. Otherwise credentials replace the secret, and a token replaces that of either.
+    pub(crate) fn prefer_flags(&mut self, is_flag: impl Fn(&str) -> bool) {
+        if is_flag("secret_file") && !is_flag("credentials_file") {
+            self.credentials_file = None;
+        }
+        if (is_flag("secret_file") || is_flag("credentials_file")) && !is_flag("token_file") {
+            self.token_file = None;
+            self.ignores_token_variable = true;
+        }
+    }
+
+    /// The file with the cluster secret, even if credentials replace it.
+    pub(crate) fn secret_file(&self) -> Option<PathBuf> {
+        given(self.secret_file.as_ref()).map(expand_home)
+    }
+
+    /// Connects with the secret in this file.
+    pub(crate) fn use_secret(&mut self, file: &Path) {
+        self.secret_file = Some(file.to_owned());
+    }
+
+    /// Whether there is an option for TLS, or a token.
+    pub(crate) fn has_options(&self) -> Result<bool, Failure> {
+        Ok(self.token()?.is_some() || self.uses_tls(&[])?)
+    }
+
+    /// The cluster secret, for a command that cannot work without it.
+    pub(crate) fn secrets(&self) -> Result<Secrets, Failure> {
+        let missing = || Failure::Usage("this command needs --secret-file, or QUORATE_SECRET_FILE".to_owned());
+        let file = self.secret_file().ok_or_else(missing)?;
+        Secrets::read(&file).map_err(|error| Failure::Usage(format!("the secret file {error}")))
+    }
+
+    /// The contents of the credentials file, if there is one.
+    pub(crate) fn credentials(&self) -> Result<Option<CredentialsFile>, Failure> {
+        let read = given(self.credentials_file.as_ref()).map(|file| CredentialsFile::read(&expand_home(file)));
+        read.transpose()
+            .map_err(|error| Failure::from_request_error(&error, &[]))
+    }
+
+    /// Whether commands connect with the secret.
+    pub(crate) fn uses_secret(&self) -> bool {
+        self.secret_file().is_some() && given(self.credentials_file.as_ref()).is_none()
+    }
+
+    /// Whether the members are recognized by a certificate that is derived from the cluster secret.
+    pub(crate) fn has_derived_authority(&self) -> Result<bool, Failure> {
+        let server_name = self.credentials()?.and_then(|file| file.server_name);
+        Ok(self.uses_secret() || server_name.as_deref() == Some(CLUSTER_NAME))
+    }
+
+    /// Whether commands connect to these endpoints with TLS.
+    pub(crate) fn uses_tls(&self, endpoints: &[MemberUrl]) -> Result<bool, Failure> {
+        let is_in_credentials = self.credentials()?.is_some_and(|file| file.uses_tls());
+        Ok(self.uses_secret() || is_in_credentials || self.tls_options(endpoints)?.is_some())
+    }
+
+    /// Credentials that connect as these options do. Their token is empty.
+    pub(crate) fn new_credentials(&self, endpoints: Vec<MemberUrl>) -> Result<CredentialsFile, Failure> {
+        let uses_tls = self.uses_tls(&endpoints)?;
+        let mut file = CredentialsFile {
+            endpoints,
+            ca: None,
+            server_name: None,
+            token: String::new(),
+        };
+        if let Some(own) = self.credentials()? {
+            file.ca = own.ca;
+            file.server_name = own.server_name;
+        } else if self.uses_secret() {
+            file.ca = Some(self.secrets()?.client_authorities());
+            file.server_name = Some(CLUSTER_NAME.to_owned());
+        }
+        if let (None, Some(path)) = (&file.ca, given(self.tls_ca_file.as_ref())) {
+            file.ca = Some(read_authorities(&expand_home(path))?);
+        }
+        if uses_tls && file.ca.is_none() {
+            file.endpoints
+                .iter_mut()
+                .for_each(|url| url.scheme = Some(UrlScheme::Https));
+        }
+        Ok(file)
+    }
+
     /// Adds the options to a client for these endpoints.
     pub(crate) fn configure(&self, builder: Builder, endpoints: &[MemberUrl]) -> Result<Builder, Failure> {
+        let builder = match (given(self.credentials_file.as_ref()), self.secret_file()) {
+            (Some(file), _) => builder.credentials_file(file),
+            (None, Some(file)) => builder.secret_file(file),
+            (None, None) => builder,
+        };
         let builder = match self.tls_options(endpoints)? {
             Some(options) => builder.tls(options),
             None => builder,
@@ -93,7 +204,7 @@ impl ConnectionArgs {
                 })?
             }
             Some(Token::Variable(token)) => token,
-            None => return Ok(None),
+            None => return Ok(self.credentials()?.map(|file| file.token)),
         };
         Ok(Some(text.trim().to_owned()))
     }

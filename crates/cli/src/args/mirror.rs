@@ -74,6 +74,9 @@ pub(crate) struct RemoteArgs {
     /// A file with the token.
     #[arg(id = "remote_token_file", long = "remote-token-file", value_name = "FILE", help_heading = REMOTE)]
     pub(crate) token_file: Option<PathBuf>,
+    /// A credentials file for a cluster, with its certificate authorities and the token.
+    #[arg(id = "remote_credentials", long = "remote-credentials", value_name = "FILE", help_heading = REMOTE)]
+    pub(crate) credentials: Option<PathBuf>,
     /// Use TLS, and trust the certificate authorities of this system.
     #[arg(id = "remote_tls", long = "remote-tls", help_heading = REMOTE)]
     pub(crate) tls: bool,

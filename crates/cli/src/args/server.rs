@@ -1,7 +1,7 @@
 //! Options of `server`. They are passed on as text: the server validates them together with the environment and the
 //! configuration file, and reports the source of an invalid value.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use quorate_server::ConfigOverrides;
@@ -49,6 +49,10 @@ pub(crate) struct ServerArgs {
     /// is none.
     #[arg(long, value_name = "ADDR")]
     listen_eureka: Option<String>,
+    /// Let the cluster be open to every program that can connect. With --secret-file, accept connections without TLS
+    /// as well, while an open cluster is being closed.
+    #[arg(long)]
+    insecure: bool,
     /// The peer addresses of all nodes, the same list on each. They bootstrap a cluster together, or join the existing
     /// one. Ignored by a node that has data.
     #[arg(long, value_name = "ADDR,…", value_delimiter = ',')]
@@ -60,8 +64,8 @@ pub(crate) struct ServerArgs {
     /// Bootstrap a new cluster even if the nodes in --peers do not respond. Ignored by a node that has data.
     #[arg(long)]
     bootstrap: bool,
-    /// Unless peers or join is configured, run a cluster of one that advertises loopback addresses by default. The
-    /// container image starts with this flag.
+    /// Unless peers or join is configured, run a cluster of one with its secret in the data directory, and its peer
+    /// port on loopback. The container image starts with this flag.
     #[arg(long)]
     standalone: bool,
     /// Join the cluster of the members with these peer addresses. Ignored by a node that has data.
@@ -104,8 +108,8 @@ pub(crate) struct ServerArgs {
 // === impl ServerArgs ===
 
 impl ServerArgs {
-    /// The configuration values that the options override.
-    pub(crate) fn overrides(&self) -> ConfigOverrides {
+    /// The configuration values that the options override, with that of the global `--secret-file`.
+    pub(crate) fn overrides(&self, secret_file: Option<&Path>) -> ConfigOverrides {
         let if_set = |flag: bool| flag.then_some(true);
         ConfigOverrides {
             name: self.name.clone(),
@@ -120,6 +124,8 @@ impl ServerArgs {
             listen_dns: self.listen_dns.clone(),
             listen_consul: self.listen_consul.clone(),
             listen_eureka: self.listen_eureka.clone(),
+            secret_file: secret_file.map(|file| file.to_string_lossy().into_owned()),
+            insecure: if_set(self.insecure),
             peers: self.peers.clone(),
             bootstrap: if_set(self.bootstrap),
             join: self.join.clone(),

@@ -79,7 +79,7 @@ impl ContextFile {
             .collect()
     }
 
-    /// The options of a context, which include endpoints.
+    /// The options of a context, which include endpoints or credentials.
     pub(crate) fn options(&self, name: &str) -> Result<Options, Failure> {
         let context = self.document.get(CONTEXTS).and_then(|contexts| contexts.get(name));
         let context = context.ok_or_else(|| self.unknown(name))?;
@@ -97,7 +97,7 @@ impl ContextFile {
                 text.ok_or_else(|| invalid(format!("{key}: expected a string in quotes")))?,
             );
         }
-        if !options.contains_key("endpoints") {
+        if !options.contains_key("endpoints") && !options.contains_key("credentials_file") {
             return Err(invalid("it has no endpoints; set them with --endpoints".to_owned()));
         }
         Ok(options)

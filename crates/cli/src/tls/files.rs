@@ -98,6 +98,17 @@ impl CertificateFiles {
     }
 }
 
+/// Writes a file with a secret. It is complete and durable before it gets its name.
+pub(crate) fn write_private(path: &Path, text: &str, existing: Existing) -> Result<(), Failure> {
+    let draft = Draft::write(path, text.as_bytes(), KEY_MODE)?;
+    match existing {
+        Existing::Refuse => draft.create()?,
+        Existing::Replace => draft.replace()?,
+    }
+    let synced = File::open(directory(path)).and_then(|directory| directory.sync_all());
+    synced.map_err(|error| Failure::unwritable(path, &error))
+}
+
 /// A complete file without its final name.
 struct Draft<'a> {
     path: &'a Path,

@@ -1,5 +1,6 @@
 //! Commands for access control: tokens, roles and their enforcement.
 
+mod credentials;
 mod members;
 mod token_file;
 
@@ -23,9 +24,10 @@ use token_file::TokenFile;
 
 pub(super) async fn token(context: &Context, args: &TokenArgs) -> Result<(), Failure> {
     match &args.verb {
-        TokenVerb::Create(args) => match &args.from_file {
-            Some(file) => store_token(context, args, file).await,
-            None => create_token(context, args).await,
+        TokenVerb::Create(args) => match (&args.credentials, &args.from_file) {
+            (Some(file), _) => Box::pin(credentials::create(context, args, file)).await,
+            (None, Some(file)) => store_token(context, args, file).await,
+            (None, None) => create_token(context, args).await,
         },
         TokenVerb::List => {
             let response = context.send(context.client.list_tokens()).await?;

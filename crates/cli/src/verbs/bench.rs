@@ -83,7 +83,7 @@ async fn stoppable<T>(run: impl AsyncFnOnce(StopFuture) -> Result<T, Error>) -> 
 
 /// Returns the endpoints at which a member responds. Usually, not all default endpoints have a server.
 async fn reachable_endpoints(global: &GlobalArgs) -> Result<Vec<MemberAddress>, Failure> {
-    if global.connection.tls_options(&global.urls())?.is_some() {
+    if global.connection.uses_tls(&global.urls())? {
         return Err(Failure::Usage(
             "benchmarks do not support TLS: select members that accept plain text".to_owned(),
         ));

@@ -135,6 +135,12 @@ async fn remove(context: &Context, args: &MemberRefArgs) -> Result<(), Failure> 
     }
     context.print(&MemberRemovedView::from(&response))?;
     if response.value.existed {
+        if context.global.connection.has_derived_authority()? {
+            crate::output::print_message(
+                "its host still knows the cluster secret: erase the file there, or rotate the secret, see \
+                 docs/security.md#rotate-the-secret",
+            );
+        }
         return Ok(());
     }
     Err(Failure::NotFound(format!("member {id} not found")))

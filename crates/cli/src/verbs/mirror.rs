@@ -108,7 +108,7 @@ fn local(context: &Context, args: &MirrorRunArgs, role: &str) -> Result<Side, Fa
         registry: cluster(context.builder.clone(), args, &name)?,
         name,
         token_flag: "--token-file",
-        tls_flags: "--tls, --tls-ca-file and --client-cert-file",
+        tls_flags: "--credentials-file, --tls, --tls-ca-file and --client-cert-file",
     })
 }
 
@@ -137,6 +137,10 @@ pub(super) fn remote_side(
     let identity = remote.certificate.clone().zip(remote.certificate_key.clone());
     let wants_tls = remote.tls || remote.ca.is_some() || identity.is_some();
     let registry = match address {
+        RemoteAddress::Consul { .. } if remote.credentials.is_some() => {
+            let problem = "--remote-credentials is for a cluster: use --remote-token-file for Consul";
+            return Err(Failure::Usage(problem.to_owned()));
+        }
         RemoteAddress::Consul { address, uses_tls } => Registry::Consul(Box::new(ConsulOptions {
             address: address.clone(),
             uses_tls: *uses_tls || wants_tls,
@@ -162,14 +166,21 @@ pub(super) fn remote_side(
             if let Some(file) = &remote.token_file {
                 builder = builder.token_file(file);
             }
+            if let Some(file) = &remote.credentials {
+                builder = builder.credentials_file(file);
+            }
             connect(builder, &name)?
         }
     };
     Ok(Side {
         registry,
         name,
-        token_flag: "--remote-token-file",
-        tls_flags: "--remote-tls, --remote-ca and --remote-cert",
+        token_flag: if remote.credentials.is_some() {
+            "--remote-credentials"
+        } else {
+            "--remote-token-file"
+        },
+        tls_flags: "--remote-credentials, --remote-tls, --remote-ca and --remote-cert",
     })
 }
 

@@ -1,20 +1,29 @@
 //! Runs a node in this process.
 
-use std::{hint, io, process::ExitCode, thread, time::Duration};
+use std::{
+    fs::DirBuilder, hint, io, os::unix::fs::DirBuilderExt as _, path::Path, process::ExitCode, thread, time::Duration,
+};
 
-use quorate_server::Config;
+use quorate_server::{Config, standalone_secret_to_create};
 
-use crate::{args::ServerArgs, failure::Failure, output};
+use crate::{
+    args::{GlobalArgs, ServerArgs},
+    failure::Failure,
+    output,
+};
 
 /// How often free memory is returned. Using it again costs page faults, so a busy member should keep it for a while.
 const RELEASE_INTERVAL: Duration = Duration::from_secs(10);
 
-pub(super) fn run(args: &ServerArgs) -> Result<ExitCode, Failure> {
+pub(super) fn run(global: &GlobalArgs, args: &ServerArgs) -> Result<ExitCode, Failure> {
     if let Some(parent) = args.die_with_parent {
         die_with(parent)?;
     }
-    let config =
-        Config::load(args.config.as_deref(), &args.overrides()).map_err(|error| Failure::Usage(error.to_string()))?;
+    let overrides = args.overrides(global.connection.secret_file().as_deref());
+    if let Some(file) = standalone_secret_to_create(args.config.as_deref(), &overrides) {
+        create_own_secret(&file)?;
+    }
+    let config = Config::load(args.config.as_deref(), &overrides).map_err(|error| Failure::Usage(error.to_string()))?;
     if args.check_config {
         config.unknown_variables().iter().for_each(output::print_message);
         let verdict = match config.check_reachability() {
@@ -30,6 +39,14 @@ pub(super) fn run(args: &ServerArgs) -> Result<ExitCode, Failure> {
         .spawn(release_free_memory)
         .map_err(|error| Failure::Failed(format!("cannot start a thread: {error}")))?;
     Ok(quorate_server::run(&config))
+}
+
+fn create_own_secret(file: &Path) -> Result<(), Failure> {
+    if let Some(directory) = file.parent() {
+        let created = DirBuilder::new().recursive(true).mode(0o700).create(directory);
+        created.map_err(|error| Failure::unwritable(directory, &error))?;
+    }
+    super::secret::create(file)
 }
 
 /// mimalloc returns free memory to the system only during later work, so a member would keep the peak of each burst.

@@ -20,8 +20,14 @@ use crate::{
 use schedule::Schedule;
 use target::{Saved, Target};
 
-pub(super) fn run(global: GlobalArgs, args: &SnapshotArgs) -> Result<ExitCode, Failure> {
+pub(super) fn run(mut global: GlobalArgs, args: &SnapshotArgs) -> Result<ExitCode, Failure> {
     let output = global.output;
+    if let SnapshotVerb::Save(SaveArgs {
+        config: Some(config), ..
+    }) = &args.verb
+    {
+        global.default_to_member(config)?;
+    }
     match &args.verb {
         SnapshotVerb::Save(args) => match args.schedule() {
             Some((every, keep)) => {

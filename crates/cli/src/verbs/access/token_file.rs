@@ -40,7 +40,7 @@ impl TokenFile {
         let file = opened.map_err(|error| {
             let path = path.display();
             Failure::Failed(if error.kind() == io::ErrorKind::AlreadyExists {
-                format!("{path} already exists; select another file with --out")
+                format!("{path} already exists; select another file")
             } else {
                 format!("cannot create {path}: {error}")
             })

@@ -51,6 +51,15 @@ impl Connection {
             .for_each(output::print_message);
         let (options, mut builder) = (&global.connection, global.client_builder()?);
         let token = options.read_token()?;
+        let [ca_file, ..] = options.tls_files();
+        let has_other_authority = options.uses_secret() || options.credentials()?.is_some_and(|file| file.ca.is_some());
+        if (has_other_authority && ca_file.is_none()) || (options.uses_secret() && token.is_none()) {
+            return Err(Failure::Usage(
+                "an xDS client needs the output of `quorate secret ca` in --tls-ca-file, and a token of its own in \
+                 --token-file or its credentials"
+                    .to_owned(),
+            ));
+        }
         if let Some(token) = &token {
             // The file may be a pipe, which can be read only once.
             builder = builder.token(token);
@@ -72,7 +81,7 @@ impl Connection {
             ca: ca?,
             identity: certificate?.zip(key?),
         };
-        let tls = options.tls_options(&global.urls())?.map(|_| files);
+        let tls = options.uses_tls(&global.urls())?.then_some(files);
         Ok(Self {
             endpoints,
             tls,
