@@ -135,6 +135,7 @@ fn config(number: u64) -> Config {
     let listen = |port: u16| Some(format!("0.0.0.0:{port}"));
     let overrides = ConfigOverrides {
         memory: Some(true),
+        insecure: Some(true),
         listen_client: listen(7_300),
         listen_peer: listen(7_400),
         advertise_client: Some(address(number, "client").to_string()),

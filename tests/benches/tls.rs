@@ -1,14 +1,12 @@
-//! The cost of TLS and tokens.
+//! The cost of the cluster secret: TLS on all ports, and tokens.
 
 use std::time::Duration;
 
-use quorate_client::{Builder, Client, SetEnforcement};
-use quorate_model::{NamespaceName, RoleName, Rule, TokenDescription};
+use quorate_client::Builder;
+use quorate_model::NamespaceName;
 use quorate_tests::{
-    Cluster, MeasuredOperation, OperationRunner,
-    certificates::Authority,
-    report_figure,
-    secure::{Certificates, builder, secure, wait_ready},
+    Cluster, MeasuredOperation, OperationRunner, ProcessEnvironment, report_figure,
+    secure::{builder, create_credentials, create_secret, start_closed},
 };
 use tokio::{task::JoinSet, time::Instant};
 
@@ -56,49 +54,20 @@ async fn runners(builder: impl Fn(usize) -> Builder) -> Vec<OperationRunner> {
     runners
 }
 
-/// Enforces access, and returns the token of an application.
-async fn enforce(members: Builder) -> String {
-    let open = members.clone().build().expect("a valid client");
-    let token = async |client: &Client, role: RoleName| {
-        let description: TokenDescription = "".parse().expect("it may be empty");
-        let created = client.create_token([role], description, None).await;
-        created.expect("the token is created").value.text.reveal()
-    };
-    let with_token = members.token(token(&open, RoleName::admin()).await);
-    let admin = with_token.build().expect("a valid client");
-    let role: RoleName = "application".parse().expect("a valid name");
-    let permission: Rule = "register */*".parse().expect("a valid rule");
-    admin
-        .set_role(role.clone(), vec![permission])
-        .await
-        .expect("the role is set");
-    let application = token(&admin, role).await;
-    let enforced = SetEnforcement::Enforce {
-        peer_network_is_private: false,
-    };
-    admin.set_enforcement(enforced).await.expect("access is enforced");
-    application
-}
-
-/// Measures clients with TLS and a token beside others without.
+/// Measures the clients of a cluster with the secret beside those of an open one.
 pub(crate) async fn rates() {
-    let plain = Cluster::start(3).await;
-    let protected = Cluster::start(3).await;
-    let ip = protected.addresses(1).client.ip().to_string();
-    let certificates = Certificates::create(&protected.files().join("tls"), &[ip], &Authority::new("all"));
-    let authorities = certificates.authorities();
-    for member in protected.members() {
-        member.terminate().await;
-        member.set_environment(certificates.environment("required"));
-        member.start();
-    }
-    for member in protected.members() {
-        wait_ready(member, secure(Client::builder(), &authorities)).await;
-    }
-    let token = enforce(secure(builder(&protected, 0), &authorities)).await;
+    let open = Cluster::start(3).await;
+    let mut closed = Cluster::empty();
+    let secret = create_secret(closed.files(), "quorate.secret").await;
+    start_closed(&mut closed, &secret, |_| ProcessEnvironment::default()).await;
+    let as_admin = format!("--secret-file={}", secret.display());
+    closed
+        .run_ok(&["role", "set", "application", "register */*", &as_admin])
+        .await;
+    let credentials = create_credentials(&closed, &secret, "application").await;
 
-    let mut without = runners(|number| builder(&plain, number)).await;
-    let mut with = runners(|number| secure(builder(&protected, number), &authorities).token(token.as_str())).await;
+    let mut without = runners(|number| builder(&open, number)).await;
+    let mut with = runners(|number| builder(&closed, number).credentials_file(&credentials)).await;
     for operation in [
         MeasuredOperation::Resolve,
         MeasuredOperation::Renew,
@@ -114,7 +83,7 @@ pub(crate) async fn rates() {
         }
         ratios.sort_by(f64::total_cmp);
         report_figure(format!(
-            "{operation:?} with TLS and a token: {:.2} of the rate",
+            "{operation:?} with the secret: {:.2} of the rate",
             ratios[ROUNDS / 2]
         ));
     }

@@ -4,6 +4,7 @@ pub(crate) mod access;
 mod audit;
 mod change;
 mod gateway;
+mod secret;
 mod shares;
 mod tls;
 mod writes_in_flight;

@@ -251,6 +251,7 @@ impl Host {
             name: Some(self.name.to_string()),
             zone: self.lock().zone.map(str::to_owned),
             memory: Some(true),
+            insecure: Some(true),
             listen_client: listen(CLIENT_PORT),
             listen_peer: listen(PEER_PORT),
             advertise_client: Some(client_address(&self.name).to_string()),

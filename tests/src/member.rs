@@ -105,7 +105,13 @@ impl Member {
 
     /// Starts the process, with the same arguments each time.
     pub fn start(&self) {
-        let environment = self.environment();
+        let mut environment = self.environment();
+        // The network namespaces of a test have no strangers. A variable, because released versions lack the flag.
+        if !self.addresses.client.ip().is_loopback() {
+            environment
+                .variables
+                .insert(0, ("QUORATE_INSECURE".to_owned(), "true".into()));
+        }
         let mut process = self.process();
         assert!(process.is_none(), "member {} is already running", self.number);
         let started = Process::start_in(&environment, &self.files, &self.name(), &self.arguments);

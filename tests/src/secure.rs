@@ -1,13 +1,13 @@
-//! Certificates and clients for clusters with TLS.
+//! Certificates, secrets and clients for clusters with TLS.
 
 use std::{
     fs,
     path::{Path, PathBuf},
 };
 
-use quorate_client::{Builder, TlsOptions};
+use quorate_client::{Builder, Client, TlsOptions};
 
-use crate::{Cluster, Member, ProcessEnvironment, READY_WITHIN, certificates::Authority, ensure, eventually};
+use crate::{Cluster, Member, ProcessEnvironment, READY_WITHIN, certificates::Authority, ensure, eventually, run};
 
 /// The certificate files of all members and clients.
 pub struct Certificates {
@@ -66,6 +66,63 @@ impl Certificates {
             ..ProcessEnvironment::default()
         }
     }
+}
+
+/// Creates a file with a cluster secret.
+pub async fn create_secret(directory: &Path, name: &str) -> PathBuf {
+    let file = directory.join(name);
+    run([Path::new("secret"), Path::new("create"), &file])
+        .await
+        .exited_with(0);
+    file
+}
+
+/// The environment of a member with the secret in `file`.
+pub fn with_secret(file: &Path) -> ProcessEnvironment {
+    ProcessEnvironment {
+        variables: vec![("QUORATE_SECRET_FILE".to_owned(), file.into())],
+        ..ProcessEnvironment::default()
+    }
+}
+
+/// Starts three members with the secret in `file`, each in its `environment`, and waits until all vote.
+pub async fn start_closed(cluster: &mut Cluster, file: &Path, environment: impl Fn(u64) -> ProcessEnvironment) {
+    let peers = [1, 2, 3].map(|number| cluster.addresses(number).peer.to_string());
+    let flags = [
+        format!("--peers={}", peers.join(",")),
+        format!("--secret-file={}", file.display()),
+    ];
+    for number in 1..=3 {
+        cluster.add_with(environment(number), cluster.addresses(number), &flags);
+    }
+    for member in cluster.members() {
+        wait_ready(member, Client::builder().secret_file(file)).await;
+    }
+    wait_for_voters(cluster.client_builder(0).secret_file(file), 3).await;
+}
+
+/// Waits until a cluster has this number of voters.
+pub async fn wait_for_voters(client: Builder, count: usize) {
+    let client = client.build().expect("a valid client");
+    eventually(READY_WITHIN, "all members vote", async || {
+        let status = client.status().await.map_err(|error| error.to_string())?.value;
+        ensure(
+            status.members.iter().filter(|member| member.voter).count() == count,
+            format!("{status:?}"),
+        )
+    })
+    .await;
+}
+
+/// Creates a token with a role, and returns its credentials file.
+pub async fn create_credentials(cluster: &Cluster, secret: &Path, role: &str) -> PathBuf {
+    let file = cluster.files().join(format!("{role}.json"));
+    let secret = format!("--secret-file={}", secret.display());
+    let out = format!("--credentials={}", file.display());
+    cluster
+        .run_ok(&["token", "create", "--role", role, &secret, &out])
+        .await;
+    file
 }
 
 /// A client of all members, which also finds members that have moved.

@@ -54,7 +54,7 @@ async fn change_address(old: u8, new: u8) {
 }
 
 fn member(files: &Path, advertised: &str) -> Process {
-    let listeners = "--listen-client=0.0.0.0:7301 --listen-peer=127.0.0.1:7302";
+    let listeners = "--insecure --listen-client=0.0.0.0:7301 --listen-peer=127.0.0.1:7302";
     let line = format!(
         "server --bootstrap {listeners} --advertise-client={advertised} --data-dir={}/data",
         files.display()

@@ -1,4 +1,5 @@
-//! The commands of `docs/production.md` work as printed, on three hosts and the computer of an operator.
+//! The commands of `docs/production.md` and `docs/maintenance.md` work as printed, on three hosts and the computer
+//! of an operator.
 //!
 //! The hosts have the real package, users, file permissions and `sudo`. The scripts in `production` stand in for
 //! `systemctl` and `scp`.
@@ -30,9 +31,19 @@ struct Site {
     remaining: Vec<String>,
 }
 
-/// The sections of the page that have commands: their titles, and their commands with the host of the prompt.
-fn sections() -> Vec<(String, Vec<(String, String)>)> {
-    let page = tree::file("docs/production.md").text;
+/// The title of a section, and its commands with the host of the prompt.
+type Section = (String, Vec<(String, String)>);
+
+/// The sections of both pages that have commands.
+fn sections() -> Vec<Section> {
+    ["docs/production.md", "docs/maintenance.md"]
+        .into_iter()
+        .flat_map(sections_of)
+        .collect()
+}
+
+fn sections_of(path: &str) -> Vec<Section> {
+    let page = tree::file(path).text;
     let sections = page.split("\n## ").map(|section| {
         let mut commands: Vec<(String, String)> = Vec::new();
         let blocks = section.split("```").skip(1).step_by(2);
@@ -100,18 +111,21 @@ impl Site {
     /// Asserts that each node has the instance of the page, and serves it only with TLS and a token.
     async fn assert_secure_catalog(&mut self) {
         let admin = self.host("admin");
+        admin.run("quorate secret ca >ca.pem").await;
         for node in NODES {
             let resolve = format!("quorate resolve payments --endpoints {node}.example.com:7300 --timeout 30s");
-            let found = admin.run(&format!("{resolve} --token-file payments.token")).await;
+            let found = admin.run(&format!("{resolve} --credentials-file payments.json")).await;
             assert!(found.contains("10.0.0.7"), "{found}");
-            for (variable, reason) in [("TOKEN_FILE", "UNAUTHENTICATED"), ("TLS_CA_FILE", "TLS_REQUIRED")] {
-                let refused = admin.attempt(&format!("env -u QUORATE_{variable} {resolve}")).await;
+            for (options, reason) in [("--tls-ca-file ca.pem", "UNAUTHENTICATED"), ("", "TLS_REQUIRED")] {
+                let refused = admin
+                    .attempt(&format!("env -u QUORATE_SECRET_FILE {resolve} {options}"))
+                    .await;
                 assert!(refused.as_ref().is_err_and(|it| it.contains(reason)), "{refused:?}");
             }
         }
     }
 
-    /// Waits for the first scheduled snapshot, and runs the restore drill with it in a shell that uses TLS.
+    /// Waits for the first scheduled snapshot, and runs the restore drill with it in a shell that has the secret.
     async fn drill(&mut self) {
         let node = self.host("node-1");
         eventually(READY_WITHIN, "a snapshot is saved", async || {
@@ -121,10 +135,18 @@ impl Site {
         node.run(&format!("cat >drill <<'SCRIPT'\n{}SCRIPT", drill_script()))
             .await;
         let output = node
-            .run("sudo QUORATE_TLS_CA_FILE=/etc/quorate/tls/ca.pem bash drill")
+            .run("sudo QUORATE_SECRET_FILE=/etc/quorate/quorate.secret bash drill")
             .await;
         assert!(output.contains("payments"), "{output}");
     }
+}
+
+#[test]
+fn setup_has_at_most_15_commands() {
+    let commands = sections_of("docs/production.md")
+        .into_iter()
+        .flat_map(|(_, commands)| commands);
+    assert!(commands.count() <= 15);
 }
 
 #[tokio::test]
@@ -149,7 +171,7 @@ async fn page_leads_from_the_package_to_a_secure_cluster_a_replaced_member_and_a
         Err(problem) => return skip(&problem),
     };
 
-    site.follow("Create the certificates", &NODES).await;
+    site.follow("Create the secret", &NODES).await;
     site.follow("Prepare each node", &NODES).await;
     // The stand-in for systemctl ignores most settings.
     let verify = "systemd-analyze verify --man=no /usr/lib/systemd/system/quorate*.service";

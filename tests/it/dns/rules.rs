@@ -141,7 +141,11 @@ async fn responses_come_from_the_address_that_was_asked() {
     }
     for (listen, port) in [("0.0.0.0", 8_600), ("[::]", 8_601)] {
         let mut cluster = Cluster::empty();
-        let flags = ["--bootstrap".to_owned(), format!("--listen-dns={listen}:{port}")];
+        let flags = [
+            "--bootstrap".to_owned(),
+            "--insecure".to_owned(),
+            format!("--listen-dns={listen}:{port}"),
+        ];
         cluster.add(&flags).wait_ready().await;
         let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         for asked in [2, 3].map(|host| SocketAddr::from(([127, 0, 0, host], port))) {

@@ -13,13 +13,18 @@ use quorate_tests::{
 };
 
 /// Concurrent clients, each with one call at a time.
-const WORKERS: usize = 3;
+pub(super) const WORKERS: usize = 3;
 
 /// Acknowledged writes between two steps, so that each step happens under load.
-const WRITES: usize = 30;
+pub(super) const WRITES: usize = 30;
 
 /// Restarts all members, one after the other, under load.
-async fn restart_all(cluster: &Cluster, workers: &SessionWorkers, environment: &ProcessEnvironment, client: &Builder) {
+pub(super) async fn restart_all(
+    cluster: &Cluster,
+    workers: &SessionWorkers,
+    environment: &ProcessEnvironment,
+    client: &Builder,
+) {
     for member in cluster.present() {
         member.terminate().await;
         member.set_environment(environment.clone());
@@ -29,7 +34,7 @@ async fn restart_all(cluster: &Cluster, workers: &SessionWorkers, environment: &
     }
 }
 
-async fn assert_no_failure(workers: SessionWorkers) -> usize {
+pub(super) async fn assert_no_failure(workers: SessionWorkers) -> usize {
     let report = workers.stop().await;
     assert!(report.problems.is_empty(), "{:#?}", report.problems);
     report.reads + report.writes

@@ -52,6 +52,7 @@ impl Clock for SimulatedClock {
 fn start_node(network: &MemoryNetwork, disk: &MemoryDisk) -> JoinSet<()> {
     let overrides = ConfigOverrides {
         memory: Some(true),
+        insecure: Some(true),
         listen_client: Some("0.0.0.0:7300".to_owned()),
         listen_peer: Some("0.0.0.0:7400".to_owned()),
         advertise_client: Some(CLIENT_ADDRESS.to_owned()),
