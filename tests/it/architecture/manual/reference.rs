@@ -228,7 +228,7 @@ fn mentioned_flags(text: &str) -> impl Iterator<Item = String> {
 /// The flags of each command and its subcommands, without those that all have, as the completion for fish lists them:
 /// `complete -c quorate -n "__fish_quorate_using_subcommand drain" -l id -d 'The id' -r`.
 fn flags_by_command(script: &str) -> BTreeMap<String, BTreeSet<String>> {
-    const OF_ALL: [&str; 13] = [
+    const OF_ALL: [&str; 15] = [
         "client-id",
         "context",
         "endpoints",
@@ -237,6 +237,8 @@ fn flags_by_command(script: &str) -> BTreeMap<String, BTreeSet<String>> {
         "timeout",
         "tls",
         "tls-ca-file",
+        "credentials-file",
+        "secret-file",
         "client-cert-file",
         "client-key-file",
         "token-file",
