@@ -72,7 +72,7 @@ install_packages() {
     DEBIAN_FRONTEND=noninteractive apt-get install -yq --no-install-recommends "${missing[@]}"
 }
 
-# The binaries and the data of the releases. Without them, their tests are skipped.
+# The binaries of the releases. Without them, their tests are skipped.
 # With BUILD_RELEASES=1, missing binaries are built from the history of the repository.
 unpack_releases() {
     local releases=$PWD/../shared
@@ -86,8 +86,6 @@ unpack_releases() {
         build_release QUORATE_RELEASE_TWO 6958e6b7088e27813f2bbecf453a501907f87a1f
         build_release QUORATE_RELEASE_THREE 193f37255e7fb77149c21057eefef663ad37e038
     fi
-    if [[ -d $releases/release-1 ]]; then export QUORATE_RELEASE_ONE_DATA=${QUORATE_RELEASE_ONE_DATA:-$releases/release-1}; fi
-    if [[ -d $releases/release-2 ]]; then export QUORATE_RELEASE_TWO_DATA=${QUORATE_RELEASE_TWO_DATA:-$releases/release-2}; fi
     # Istio's definition of a ServiceEntry is kept beside the releases.
     export QUORATE_TEST_ISTIO=${QUORATE_TEST_ISTIO:-$releases/schemas/istio-service-entry.yaml}
 }

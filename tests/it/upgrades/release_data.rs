@@ -1,21 +1,17 @@
 //! Data directories and saved snapshots of each release open completely: all responses are the same as then.
 //!
-//! The data of version 0.1.0 is in `tests/release-0`. `QUORATE_RELEASE_ONE_DATA` and `QUORATE_RELEASE_TWO_DATA` name
-//! the directories with that of 0.2.0 and 0.3.0.
+//! The data is in `tests/releases`.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::{
-    env, fs,
+    fs,
     net::{Ipv4Addr, SocketAddr, TcpListener},
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
-    process::Command,
 };
 
-use quorate_tests::{
-    Finished, MemberAddresses, Process, READY_WITHIN, ensure, eventually, run, run_program, run_with, skip,
-};
+use quorate_tests::{Finished, MemberAddresses, Process, READY_WITHIN, ensure, eventually, run, run_program, run_with};
 use serde_json::{Map, Value};
 use tempfile::TempDir;
 
@@ -23,8 +19,12 @@ use crate::http::client::HttpApi;
 
 const ENGINES: [&str; 2] = ["sled", "segments"];
 
-/// Archives of a data directory: after SIGTERM, and after `kill -9`.
-const ARCHIVES: [&str; 2] = ["data-stopped.tar.gz", "data-killed.tar.gz"];
+/// The data directories after SIGTERM and after `kill -9`, and the saved snapshot.
+const SOURCES: [&str; 3] = ["stopped", "killed", SNAPSHOT];
+const SNAPSHOT: &str = "state.snap";
+
+/// The stored minimum allows one drain.
+const DRAINS: [(&str, i32); 2] = [("drain governed-1 --id=g0", 0), ("drain governed-1 --id=g1", 7)];
 
 /// Fields that change over time, or that depend on the responding member.
 const CHANGING_FIELDS: [&str; 11] = [
@@ -44,9 +44,12 @@ const CHANGING_FIELDS: [&str; 11] = [
 /// The secret in the `admin_token_file` of the server.
 const ADMIN: &str = "administrator-of-the-data-of-a-release";
 
+/// The imported secrets in the data of version 0.4.0 are this text and a number.
+const IMPORTED: &str = "an-imported-secret-that-is-valid-only-for-this-data-";
+
 /// A server that runs on the data of a release.
 struct Opened {
-    /// The file with the data.
+    /// The data directory or the snapshot.
     source: PathBuf,
     client: SocketAddr,
     consul: SocketAddr,
@@ -57,69 +60,50 @@ struct Opened {
 
 #[tokio::test]
 async fn data_of_release_zero_opens_completely() {
-    for engine in ENGINES {
-        let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("release-0").join(engine);
-        let files = TempDir::with_prefix("quorate-test-").unwrap();
-        unpack(&data.join("answers.tar.gz"), files.path(), &[]);
-        let answers = fs::read_dir(files.path()).unwrap().map(|entry| {
-            let path = entry.unwrap().path();
-            (
-                path.file_stem().unwrap().to_str().unwrap().replace('.', " "),
-                read_json(&path),
-            )
-        });
-        let answers: Map<_, _> = answers.collect();
-        assert_eq!(answers.len(), 24);
-        let snapshot = files.path().join("state.snap");
-        let unzipped = Command::new("gzip").arg("-dc").arg(data.join("state.snap.gz")).output();
-        fs::write(&snapshot, unzipped.unwrap().stdout).unwrap();
-
-        for source in ARCHIVES.map(|archive| data.join(archive)).into_iter().chain([snapshot]) {
-            let opened = Opened::start(source, engine).await;
-            opened.compare(&answers).await;
-            opened.register("new", None).await.exited_with(0);
-        }
-    }
+    open_all("0.1.0", 24, &[]).await;
 }
 
 #[tokio::test]
 async fn data_of_release_one_opens_completely() {
-    open_all("QUORATE_RELEASE_ONE_DATA", 33, &[]).await;
+    open_all("0.2.0", 33, &[]).await;
 }
 
 #[tokio::test]
 async fn data_of_release_two_opens_completely() {
-    // The stored minimum allows one drain.
-    let drains = [("drain governed-1 --id=g0", 0), ("drain governed-1 --id=g1", 7)];
-    open_all("QUORATE_RELEASE_TWO_DATA", 52, &drains).await;
+    open_all("0.3.0", 52, &DRAINS).await;
 }
 
-/// Opens each file in the directory that `variable` names, compares `count` responses, and checks the exit codes of
-/// `commands`.
-async fn open_all(variable: &str, count: usize, commands: &[(&str, i32)]) {
-    let Some(data) = env::var_os(variable) else {
-        return skip(&format!("{variable} does not name the data of the release"));
-    };
+#[tokio::test]
+async fn data_of_release_three_opens_completely() {
+    open_all("0.4.0", 60, &DRAINS).await;
+}
+
+/// Opens each source in the archive of `version`, compares `count` responses, and checks the exit codes of `commands`.
+async fn open_all(version: &str, count: usize, commands: &[(&str, i32)]) {
+    let unpacked = unpack(version).await;
     for engine in ENGINES {
-        let data = Path::new(&data).join(engine);
+        let data = unpacked.path().join(engine);
         let stored = read_json(&data.join("answers.json"));
         let answers = stored["answers"].as_object().unwrap();
         assert_eq!(answers.len(), count);
-        let parts = stored["tokenParts"].as_array().unwrap().iter();
-        let token = parts.filter_map(Value::as_str).collect::<Vec<_>>().join("_");
+        // Version 0.1.0 has no tokens.
+        let parts = stored["tokenParts"].as_array();
+        let token = parts.map(|parts| parts.iter().filter_map(Value::as_str).collect::<Vec<_>>().join("_"));
 
-        for file in ARCHIVES.into_iter().chain(["state.snap"]) {
-            let opened = Opened::start(data.join(file), engine).await;
+        for source in SOURCES {
+            let opened = Opened::start(data.join(source), engine).await;
             let mut answers = answers.clone();
-            // A restore ends all locks, and their leases.
-            if file == "state.snap" && answers.contains_key("locks: keys") {
+            // A restore ends all locks and their leases, and a snapshot has no timeline.
+            if source == SNAPSHOT && answers.contains_key("locks: keys") {
                 answers.retain(|name, _| !name.starts_with("locks") && name != "leases");
             }
             opened.compare(&answers).await;
-            // Access is still enforced, and the stored token has its role.
-            opened.register("shop", Some(&token)).await.exited_with(0);
-            opened.register("other", Some(&token)).await.exited_with(1);
-            opened.register("shop", None).await.exited_with(1);
+            opened.register("shop", token.as_deref()).await.exited_with(0);
+            if let Some(token) = &token {
+                // Access is still enforced, and the stored token has its role.
+                opened.register("other", Some(token)).await.exited_with(1);
+                opened.register("shop", None).await.exited_with(1);
+            }
             for (line, code) in commands {
                 let command: Vec<_> = line.split(' ').collect();
                 opened.run(&command, Some(ADMIN)).await.exited_with(*code);
@@ -131,7 +115,7 @@ async fn open_all(variable: &str, count: usize, commands: &[(&str, i32)]) {
 // === impl Opened ===
 
 impl Opened {
-    /// Unpacks a data directory or restores a snapshot, and starts a server on it.
+    /// Starts a server on a data directory, or on a restored snapshot.
     async fn start(source: PathBuf, engine: &str) -> Self {
         let files = TempDir::with_prefix("quorate-test-").unwrap();
         let data = files.path().join("data");
@@ -139,7 +123,7 @@ impl Opened {
         // In the Consul API, the services of a member's host belong to its address, which was this one.
         let free = [(); 4].map(|()| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap());
         let [client, peer, consul, eureka] = free.map(|listener| listener.local_addr().unwrap());
-        if source.ends_with("state.snap") {
+        if source.ends_with(SNAPSHOT) {
             let arguments = [
                 "snapshot".to_owned(),
                 "restore".to_owned(),
@@ -151,7 +135,7 @@ impl Opened {
             ];
             run(arguments).await.exited_with(0);
         } else {
-            unpack(&source, &data, &["--strip-components=1"]);
+            fs::rename(&source, &data).unwrap();
         }
         let admin = files.path().join("admin.token");
         fs::write(&admin, ADMIN).unwrap();
@@ -206,19 +190,37 @@ impl Opened {
                 return api.with_token(ADMIN).get("/eureka/apps/ORDERS").await.ok();
             }
             ["long", "value"] => return self.hash_of("app/long").await,
+            ["locks", "and", "timeline"] => return self.events_of("governed-1").await,
+            ["queries"] => return self.consul("query").await,
+            ["imported", number] => {
+                let token = format!("{IMPORTED}{number}");
+                return self.run(&["resolve", "routed"], Some(&token)).await.code().into();
+            }
+            ["resolve", service] => &["resolve", service],
             ["history", ..] => &["key", "history", name.trim_start_matches("history ")],
             ["keys"] => &["key", "list", "app/"],
             ["keys", "of", namespace] => &["key", "list", "--namespace", namespace],
             ["settings", "1"] => &["service", "show", "governed-1"],
             ["settings", "2"] => &["service", "show", "governed-2"],
-            [kind @ ("guards" | "leases" | "roles" | "tokens")] => &[kind.trim_end_matches('s'), "list"],
+            [kind @ ("guards" | "leases" | "quotas" | "roles" | "tokens")] => &[kind.trim_end_matches('s'), "list"],
             [namespace, "services"] => &["services", "--namespace", namespace],
             [namespace, "overrides"] => &["override", "list", "--namespace", namespace],
             [namespace, "instances", service] => &["instances", service, "--namespace", namespace],
             [namespace, "service" | "settings", service] => &["service", "show", service, "--namespace", namespace],
             _ => panic!("no request is known for {name}"),
         };
+        self.output_of(command).await
+    }
+
+    async fn output_of(&self, command: &[&str]) -> Value {
         serde_json::from_str(&self.run(command, Some(ADMIN)).await.exited_with(0).stdout).unwrap()
+    }
+
+    /// The events of a service, without the gaps of the timeline.
+    async fn events_of(&self, service: &str) -> Value {
+        let output = self.output_of(&["events", service]).await;
+        let events = output["events"].as_array().unwrap().iter();
+        events.filter(|event| event["kind"] != "gap").cloned().collect()
     }
 
     async fn consul(&self, path: &str) -> Value {
@@ -252,16 +254,12 @@ impl Opened {
     }
 }
 
-fn unpack(archive: &Path, into: &Path, options: &[&str]) {
-    fs::create_dir_all(into).unwrap();
-    let status = Command::new("tar")
-        .arg("-xzf")
-        .arg(archive)
-        .arg("-C")
-        .arg(into)
-        .args(options)
-        .status();
-    assert!(status.expect("tar runs").success(), "{}", archive.display());
+async fn unpack(version: &str) -> TempDir {
+    let directory = TempDir::with_prefix(format!("quorate-test-{version}-")).unwrap();
+    let archive = format!("{}/releases/{version}.tar.xz", env!("CARGO_MANIFEST_DIR"));
+    let arguments = ["-xJf", &archive, "-C", directory.path().to_str().unwrap()];
+    run_program("tar", &arguments).await.exited_with(0);
+    directory
 }
 
 fn read_json(path: &Path) -> Value {
