@@ -414,6 +414,7 @@ class AsyncQuorate:
         self,
         endpoints: str | Iterable[str] | None = None,
         *,
+        credentials: str | None = None,
         token: str | None = None,
         token_file: str | None = None,
         ca_file: str | None = None,
@@ -425,6 +426,7 @@ class AsyncQuorate:
         """Sends nothing yet. `Quorate` describes the arguments."""
         self._blocking = Quorate(
             endpoints,
+            credentials=credentials,
             token=token,
             token_file=token_file,
             ca_file=ca_file,

@@ -28,6 +28,7 @@ class Quorate:
         self,
         endpoints: str | Iterable[str] | None = None,
         *,
+        credentials: str | None = None,
         token: str | None = None,
         token_file: str | None = None,
         ca_file: str | None = None,
@@ -40,13 +41,17 @@ class Quorate:
 
         endpoints: client addresses of one or more members, such as "10.0.0.1:7300,10.0.0.2:7300"; with https:// for
             TLS. The default port is 7300. The client discovers the other members.
+        credentials: a file of `quorate token create --credentials`, with the endpoints, the certificate authorities and
+            the token. `endpoints`, `token` and `token_file` replace those parts of it.
         token, token_file: the token, or a file that contains it.
         ca_file: certificate authorities to trust instead of those of the system. Implies TLS.
         cert_file, key_file: a client certificate, for proxies that require one. Implies TLS.
         namespace: the namespace of all services and keys.
         timeout: the time limit of each call in seconds, including all attempts.
         """
-        loaded = settings.load(endpoints, token, token_file, ca_file, cert_file, key_file, namespace, timeout)
+        loaded = settings.load(
+            endpoints, credentials, token, token_file, ca_file, cert_file, key_file, namespace, timeout
+        )
         self._cluster = Cluster(loaded)
         self._namespace = loaded.namespace
         self._keys = Keys(self._cluster, loaded.namespace)

@@ -44,7 +44,7 @@ class Cluster:
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
         self.timeout = settings.timeout
-        self.given = settings.members
+        self.key = settings.cluster_key()
         self._connections = Connections(settings.tls)
         self._leader = LeaderMonitor(self._connections, self._replace)
         self._discovered: tuple[Member, ...] = ()
@@ -55,9 +55,14 @@ class Cluster:
         self._seen: tuple[int, int] | None = None
         self._move_at = time.monotonic() + _FIRST_MOVE_AFTER
 
+    @property
+    def given(self) -> tuple[Member, ...]:
+        """The members of the settings."""
+        return self._settings.members
+
     def members(self) -> list[Member]:
         """Returns the given and the discovered members. Those that failed follow, and those that timed out are last."""
-        members = dict.fromkeys(self._settings.members + self._discovered)
+        members = dict.fromkeys(self.given + self._discovered)
         return sorted(members, key=self._failure)
 
     def mark_failed(self, member: Member, timed_out: bool = False) -> None:

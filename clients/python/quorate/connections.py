@@ -9,7 +9,7 @@ import ssl
 import struct
 import time
 import weakref
-from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
+from http.client import HTTPConnection, HTTPException, HTTPResponse
 from typing import NamedTuple
 
 from . import cancellation, waiting
@@ -163,7 +163,7 @@ class Connections:
 
     def _connect(self, member: Member, timeout: float, on_wait: OnWait | None) -> HTTPConnection:
         if self._tls:
-            connection: HTTPConnection = HTTPSConnection(*member, timeout=timeout, context=self._tls.context())
+            connection = self._tls.connection(*member, timeout)
         else:
             connection = HTTPConnection(*member, timeout=timeout)
         waiting.connect(connection, on_wait)

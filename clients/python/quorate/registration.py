@@ -74,7 +74,7 @@ class Registration:
         self._shared[_KEEPER] = self._creator = os.getpid()
         self._parent = multiprocessing.parent_process()
         endpoints = [(endpoint["address"], str(endpoint["port"])) for endpoint in content["endpoints"]]
-        self._group = Group(repr((sorted(cluster.given), path, content["owner"], endpoints)), content["owner"])
+        self._group = Group(repr((cluster.key, path, content["owner"], endpoints)), content["owner"])
         self._state = self._group.state
         # A random number that identifies this group of workers if another process registers the same id later.
         self._incarnation = self._content["incarnation"] = self._state[INCARNATION]

@@ -2,46 +2,55 @@
 
 from __future__ import annotations
 
-import ipaddress
 import os
-import re
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
-from urllib.parse import urlsplit
 
 from .connections import Member
+from .credentials import CredentialsFile
 from .errors import invalid
+from .parsing import check_token, display_path, parse_endpoints
 from .tls import Tls
 
 DEFAULT_ENDPOINTS = "127.0.0.1:7301,127.0.0.1:7302,127.0.0.1:7303"
-DEFAULT_PORT = 7300
-ENDPOINTS_HELP = 'endpoints: give addresses, such as "10.0.0.1:7300,10.0.0.2:7300"'
-# Excludes a port without a host, and tokens: a misplaced token must not reach the name server or an error message.
-_HOST_WITHOUT_PORT = re.compile(r"\[.*\]|(?!.*qrt_|[^.]{32,}$|\d+$)[\w.-]+")
 
 
 @dataclass(frozen=True)
 class Settings:
     """Where the members are, and how to connect to them."""
 
-    members: tuple[Member, ...]
+    endpoints: tuple[Member, ...] | CredentialsFile
+    credentials: CredentialsFile | None
     tls: Tls | None
     token: str | None = field(repr=False)
     token_file: str | None = field(repr=False)
     namespace: str
     timeout: float
 
+    @property
+    def members(self) -> tuple[Member, ...]:
+        """The given members. Those of a credentials file follow its changes."""
+        return self.endpoints.last.members if isinstance(self.endpoints, CredentialsFile) else self.endpoints
+
+    def cluster_key(self) -> object:
+        """Returns a value that is equal in the workers of a program, also after a change of the credentials file."""
+        return self.endpoints.path if isinstance(self.endpoints, CredentialsFile) else sorted(self.endpoints)
+
     def authorization(self) -> dict[str, str]:
-        """Returns the header with the token. A changed token file applies to the next request."""
+        """Returns the header with the token. A changed file applies to the next request."""
+        credentials = self.credentials.current() if self.credentials else None
         token = self.token
         if not token and self.token_file:
             token = _read_token(self.token_file)
+        if not token and credentials:
+            token = credentials.token
         return {"Authorization": f"Bearer {token}"} if token else {}
 
 
 def load(
     endpoints: str | Iterable[str] | None,
+    credentials: str | None,
     token: str | None,
     token_file: str | None,
     ca_file: str | None,
@@ -53,12 +62,15 @@ def load(
     """Returns the settings. An argument that is None has the value of its environment variable."""
     variables = os.environ.get
     if endpoints is None:
-        endpoints = variables("QUORATE_ENDPOINTS") or DEFAULT_ENDPOINTS
-    if token is None and token_file is None:
-        token, token_file = variables("QUORATE_TOKEN"), variables("QUORATE_TOKEN_FILE")
+        endpoints = variables("QUORATE_ENDPOINTS") or None
+    if not credentials and token is None and token_file is None:
+        token = variables("QUORATE_TOKEN")
+        token_file = variables("QUORATE_TOKEN_FILE")
+    if credentials is None:
+        credentials = variables("QUORATE_CREDENTIALS")
     token = token and token.strip()
     if token:
-        _check_token(token)
+        check_token(token)
     token_file = _expand(token_file)
     ca_file = _expand(ca_file or variables("QUORATE_TLS_CA_FILE"))
     cert_file = _expand(cert_file or variables("QUORATE_CLIENT_CERT_FILE"))
@@ -71,18 +83,17 @@ def load(
     if timeout <= 0:
         raise invalid("timeout: give a number of seconds above 0")
 
-    listed = endpoints if isinstance(endpoints, str) else ",".join(endpoints)
-    parsed = [_endpoint(e) for e in listed.replace(",", " ").split()]
-    if not parsed:
-        raise invalid(ENDPOINTS_HELP)
-    schemes = {scheme for scheme, _ in parsed}
-    use_tls = "https" in schemes or bool(ca_file or cert_file) or variables("QUORATE_TLS") == "true"
-    if use_tls and "http" in schemes:
-        # The members share one list, so the token could be sent in plain text.
-        raise invalid("endpoints: write https:// instead of http://, because other settings require TLS")
+    file = CredentialsFile(os.path.expanduser(credentials)) if credentials else None
+    use_tls = bool(ca_file or cert_file or (file and file.last.uses_tls)) or variables("QUORATE_TLS") == "true"
+    source: tuple[Member, ...] | CredentialsFile
+    if file and endpoints is None:
+        source = file
+    else:
+        source, use_tls = parse_endpoints(DEFAULT_ENDPOINTS if endpoints is None else endpoints, use_tls)
     return Settings(
-        members=tuple(member for _, member in parsed),
-        tls=_tls_context(ca_file, cert_file, key_file) if use_tls else None,
+        endpoints=source,
+        credentials=file,
+        tls=_tls_context(ca_file, cert_file, key_file, file) if use_tls else None,
         token=token,
         token_file=token_file,
         namespace=namespace or variables("QUORATE_NAMESPACE") or "default",
@@ -94,26 +105,6 @@ def _expand(path: str | None) -> str | None:
     return os.path.expanduser(path) if path else None
 
 
-def _endpoint(text: str) -> tuple[str, Member]:
-    """Returns the scheme, which may be empty, and the address."""
-    scheme, _, address = text.rpartition("://")
-    scheme = scheme.lower()
-    try:
-        if address.count(":") > 1 and "[" not in address:
-            address = f"[{ipaddress.IPv6Address(address)}]"
-        parts = urlsplit(f"//{address}")
-        host, port = parts.hostname, parts.port
-        if port is None and _HOST_WITHOUT_PORT.fullmatch(parts.netloc):
-            port = DEFAULT_PORT
-        if host and port and parts.path in ("", "/") and scheme in ("", "http", "https") and "@" not in address:
-            host.encode("idna")
-            return scheme, Member(host, port)
-    except ValueError:
-        pass
-    # Does not repeat the text, which could be a token.
-    raise invalid(ENDPOINTS_HELP)
-
-
 def _read_token(path: str) -> str:
     try:
         # Some editors write a byte-order mark.
@@ -122,36 +113,18 @@ def _read_token(path: str) -> str:
         raise invalid(f"token_file: {path} is not UTF-8 text; save it as UTF-8") from None
     except OSError as error:
         # The error contains the path.
-        raise invalid(f"token_file: {_display_path(path)}: {error.strerror}") from None
+        raise invalid(f"token_file: {display_path(path)}: {error.strerror}") from None
     if not token:
         raise invalid(f"token_file: {path} is empty")
-    _check_token(token)
+    check_token(token)
     return token
 
 
-def _display_path(path: str) -> str:
-    """Returns the path for messages, or advice if the value may be the secret itself.
-
-    An administrator token can be any text of 32 characters. So a long value counts as a path only if it begins with a
-    directory that exists.
-    """
-    text = os.fspath(path)
-    in_directory = any(above.name and os.path.isdir(above) for above in Path(text).parents)
-    may_be_secret = "qrt_" in text or "PRIVATE KEY" in text or (len(text) >= 32 and not in_directory)
-    if may_be_secret and not os.path.exists(text):
-        return "(not shown: the value looks like a secret; write the secret to a file, and give the path of that file)"
-    return text
-
-
-def _check_token(token: str) -> None:
-    # The error that http.client raises for such a token would contain it.
-    if not token.isascii() or not token.isprintable() or " " in token:
-        raise invalid("token: it contains a space or another character that no token has")
-
-
-def _tls_context(ca_file: str | None, cert_file: str | None, key_file: str | None) -> Tls:
+def _tls_context(
+    ca_file: str | None, cert_file: str | None, key_file: str | None, credentials: CredentialsFile | None
+) -> Tls:
     try:
-        return Tls(ca_file, cert_file, key_file)
+        return Tls(ca_file, cert_file, key_file, credentials)
     except OSError as error:
-        files = ", ".join(_display_path(file) for file in (ca_file, cert_file, key_file) if file)
+        files = ", ".join(display_path(file) for file in (ca_file, cert_file, key_file) if file)
         raise invalid(f"cannot load the TLS files {files}: {error}") from error
