@@ -167,7 +167,8 @@ pub(crate) fn authorization() -> impl Strategy<Value = Authorization> {
     })
 }
 
-/// Sequences in which callers with different roles use the same leases. Most reach the newest level and enforce access.
+/// Sequences in which callers with different roles use the same leases. Most reach level 4 or a newer one, and
+/// enforce access.
 pub(crate) fn steps_of_senders() -> impl Strategy<Value = Vec<(Step, Sender)>> {
     let command = prop_oneof![
         3 => mutation().prop_map(Command::Mutate),
@@ -176,10 +177,6 @@ pub(crate) fn steps_of_senders() -> impl Strategy<Value = Vec<(Step, Sender)>> {
         1 => access_commands(),
     ];
     let setup = [
-        Command::RaiseFeatureLevel {
-            by: LEADERSHIP,
-            level: FeatureLevel::NEWEST,
-        },
         samples::set_role("a", &["register default/w*", "read */*"]),
         samples::set_role("b", &["register other/*", "register default/api"]),
         samples::create_token(0, &["a"], 0),
@@ -187,10 +184,15 @@ pub(crate) fn steps_of_senders() -> impl Strategy<Value = Vec<(Step, Sender)>> {
         samples::create_token(2, &["a", "b"], 0),
         samples::set_enforcement(true),
     ];
-    let parts = (steps_of(command, 60), 3_usize..10, collection::vec(sender(), 70));
-    parts.prop_map(move |(mut steps, start, senders)| {
+    let level = (4..=FeatureLevel::NEWEST.get()).prop_map(FeatureLevel::new);
+    let parts = (steps_of(command, 60), 3_usize..10, collection::vec(sender(), 70), level);
+    parts.prop_map(move |(mut steps, start, senders, level)| {
         let start = start.min(steps.len());
         steps.splice(start..start, setup.clone().map(Step::at_start));
+        steps.insert(
+            start,
+            Step::at_start(Command::RaiseFeatureLevel { by: LEADERSHIP, level }),
+        );
         steps.into_iter().zip(senders).collect()
     })
 }

@@ -5,6 +5,7 @@
 mod consul;
 mod keys;
 mod outcomes;
+mod released;
 
 use std::fmt::Write as _;
 
