@@ -42,7 +42,8 @@ impl Release {
 
     /// All releases whose binaries are available, oldest first.
     pub fn all() -> Vec<Self> {
-        [Self::zero(), Self::one(), Self::two()].into_iter().flatten().collect()
+        let all = [Self::zero(), Self::one(), Self::two(), Self::three()];
+        all.into_iter().flatten().collect()
     }
 
     /// An environment that starts this binary.

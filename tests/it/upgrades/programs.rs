@@ -16,7 +16,7 @@ use super::rolling::{restart, start};
 #[tokio::test]
 #[ignore = "long: upgrades"]
 async fn finish_fails_at_each_member_and_names_the_older_ones() {
-    for release in [Release::one(), Release::two()].into_iter().flatten() {
+    for release in [Release::one(), Release::two(), Release::three()].into_iter().flatten() {
         let cluster = start(&release).await;
         restart(cluster.member(2), ProcessEnvironment::default()).await;
         for asked in cluster.members() {
@@ -74,9 +74,14 @@ async fn publish(directory: &Path, name: &str, target: &Cluster) {
 
 #[tokio::test]
 #[ignore = "long: upgrades"]
-async fn schedule_agent_and_mirror_of_the_last_release_run_through_an_upgrade() {
-    let Some(release) = Release::two() else { return };
-    let (cluster, target) = tokio::join!(start(&release), Cluster::start(1));
+async fn schedule_agent_and_mirror_of_a_release_run_through_an_upgrade() {
+    for release in [Release::two(), Release::three()].into_iter().flatten() {
+        upgrade_with_programs(&release).await;
+    }
+}
+
+async fn upgrade_with_programs(release: &Release) {
+    let (cluster, target) = tokio::join!(start(release), Cluster::start(1));
     let [backups, services] = ["backups", "services"].map(|name| cluster.files().join(name));
     fs::create_dir(&backups).unwrap();
     fs::create_dir(&services).unwrap();
@@ -106,10 +111,24 @@ async fn schedule_agent_and_mirror_of_the_last_release_run_through_an_upgrade() 
         .await;
     }
     let finished = cluster.run(&["upgrade", "finish"]).await.exited_with(0);
-    finished.assert_stderr_line(&["restart", "backup schedule"]);
+    let is_outdated = release.level < FeatureLevel::new(4);
+    assert_eq!(finished.stderr.contains("backup schedule"), is_outdated, "{finished:?}");
     publish(&services, "finished", &target).await;
 
-    // The old schedule rejects the new snapshots and stops pruning, but its files are valid.
+    if !is_outdated {
+        let last = snapshots(&backups).pop().unwrap();
+        eventually(
+            READY_WITHIN,
+            "only two snapshots of the new level are left",
+            async || {
+                let left = snapshots(&backups);
+                ensure(left.len() == 2 && !left.contains(&last), schedule.log())
+            },
+        )
+        .await;
+        return;
+    }
+    // The schedule of 0.3.0 rejects the new snapshots and stops pruning, but its files are valid.
     eventually(READY_WITHIN, "snapshots accumulate", async || {
         ensure(snapshots(&backups).len() > 3, schedule.log())
     })

@@ -33,6 +33,8 @@ pub(super) async fn run(context: &Context, args: &UpgradeArgs) -> Result<(), Fai
 /// Checks the members first: an older member reports success once the cluster has the highest level that it knows.
 async fn finish(context: &Context) -> Result<(), Failure> {
     let status = context.client.upgrade_status().await;
+    // A schedule of 0.4.0 or later accepts the snapshots of newer levels, and level 4 is that of 0.4.0.
+    let may_have_old_schedules = !matches!(&status, Ok(status) if status.value.level >= FeatureLevel::new(4));
     // A token may have `cluster-manage` without `cluster-read`.
     if !matches!(status, Err(Error::AccessDenied { .. })) {
         let status = explain_unimplemented(context, status)?.value;
@@ -53,7 +55,7 @@ async fn finish(context: &Context) -> Result<(), Failure> {
         output::print_message(problem);
     }
     context.print(&UpgradeFinishedView::from(&response))?;
-    if finished.changed {
+    if finished.changed && may_have_old_schedules {
         output::print_message(
             "restart each backup schedule that still runs a version before 0.4.0 with the new version: it rejects the \
              new snapshots, and stops deleting old ones",
@@ -177,6 +179,7 @@ mod tests {
         assert_eq!(named(3, [old, new]), [1]);
         assert_eq!(named(2, [old, new]), [1]);
         assert_eq!(named(3, [old, old]), [1, 2]);
+        assert_eq!(named(4, [("0.4.0", Some(4)), new]), [1]);
         assert_eq!(named(3, [new, ("", None)]), [2]);
         assert_eq!(named(newest, [new, ("9.0.1", Some(newest))]), [1]);
         for (level, member) in [(2, old), (3, new), (newest, new)] {
