@@ -1,4 +1,4 @@
-# Publishes the packages and the image for a tag such as v0.4.0. Both contain the licences that deploy/licences prints.
+# Publishes the packages and the image for a tag such as v0.5.0. Both contain the licences that deploy/licences prints.
 name: Release
 
 on:

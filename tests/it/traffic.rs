@@ -118,7 +118,12 @@ async fn all_apis_and_the_export_agree_on_all_cases() {
 #[tokio::test]
 #[ignore = "long: upgrades"]
 async fn released_clients_get_the_same_instances() {
-    let releases = [(Release::zero(), false), (Release::one(), true), (Release::two(), true)];
+    let releases = [
+        (Release::zero(), false),
+        (Release::one(), true),
+        (Release::two(), true),
+        (Release::three(), true),
+    ];
     for (release, reads_colons) in releases {
         let Some(release) = release else { continue };
         // The first release rejects each id with a colon, which all services of the Consul API have.

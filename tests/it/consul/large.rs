@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use quorate_model::FeatureLevel;
 use quorate_tests::{Cluster, Process, ProcessEnvironment, READY_WITHIN, Release, ensure, eventually, run_program};
 use serde_json::{Value, json};
 
@@ -135,10 +136,9 @@ async fn released_binaries_resolve_and_watch_a_large_service() {
             .await
             .exited_with(0)
             .stdout;
-        assert!(
-            output.contains("10.0.0.2") && output.contains("quorate.truncated"),
-            "{output}"
-        );
+        assert!(output.contains("10.0.0.2"), "{output}");
+        let is_truncated = release.level < FeatureLevel::LARGE_INSTANCES;
+        assert_eq!(output.contains("quorate.truncated"), is_truncated, "{output}");
         let (name, arguments) = (format!("watch-{}", release.level), ["watch", "web", &endpoints]);
         let watch = Process::start_in(&release.environment(), cluster.files(), &name, arguments);
         wait_for_text(&watch, "10.0.0.2").await;

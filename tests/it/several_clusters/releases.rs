@@ -170,11 +170,11 @@ async fn releases_read_idle_active_and_suspect_copies() {
 #[tokio::test]
 #[ignore = "long: mirrors"]
 async fn releases_are_sources_of_mirrors() {
-    let Some(wan) = Wan::make(4) else { return };
+    let Some(wan) = Wan::make(5) else { return };
     let target = wan.site("west", 1).await;
     let (mut sources, mut mirrors, mut expected) = (Vec::new(), Vec::new(), ids(["own"]));
     register(&target, "own", 80).await;
-    for (name, release) in ["zero", "one", "two"].into_iter().zip(Release::all()) {
+    for (name, release) in ["zero", "one", "two", "three"].into_iter().zip(Release::all()) {
         let source = wan.site_of(name, &release).await;
         register(&source, "early", 81).await;
         mirrors.push(target.mirror_from(&source, &[]).await);

@@ -120,6 +120,35 @@ async fn upgrade_and_downgrade(release: &Release, order: &[u64]) {
 }
 
 #[tokio::test]
+async fn last_release_is_upgraded_goes_back_and_is_finished_without_a_failed_call() {
+    let Some(release) = Release::three() else { return };
+    let cluster = start(&release).await;
+    let load = Load::start(&cluster, 6, seed());
+    let new = ProcessEnvironment::default();
+    for environment in [new.clone(), release.environment(), new] {
+        for number in [2, LEARNER, 1, 3] {
+            load.wait_for_acknowledged(WRITES, READY_WITHIN).await;
+            load.let_catch_up(restart(cluster.member(number), environment.clone()))
+                .await;
+        }
+        let status = cluster.client().upgrade_status().await.unwrap().value;
+        assert_eq!(status.level, release.level);
+    }
+    let finished = cluster.client().finish_upgrade().await.unwrap().value;
+    assert_eq!(finished.level, FeatureLevel::NEWEST);
+    load.wait_for_acknowledged(WRITES, READY_WITHIN).await;
+    // This member replays entries of both levels.
+    load.let_catch_up(restart(cluster.member(2), ProcessEnvironment::default()))
+        .await;
+
+    let history = load.stop().await;
+    let calls = history.operations();
+    let failed: Vec<_> = calls.iter().filter(|call| !call.is_acknowledged()).collect();
+    assert!(failed.is_empty(), "of {} calls, these failed: {failed:?}", calls.len());
+    cluster.assert_no_lost_writes(&history).await;
+}
+
+#[tokio::test]
 async fn feature_level_is_raised_once_all_members_are_upgraded() {
     for release in older_levels() {
         raise_level(&release).await;

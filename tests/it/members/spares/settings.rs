@@ -67,12 +67,12 @@ async fn spare_and_zone_are_refused_below_level_4_by_old_and_new_leaders() {
 
 #[tokio::test]
 #[ignore = "long: spares"]
-async fn clients_of_all_releases_show_a_spare_as_a_learner() {
+async fn clients_before_level_4_show_a_spare_as_a_learner() {
     let mut cluster = Cluster::start(1).await;
     join(&mut cluster, &["--spare", "--zone=a"]).await;
     wait_for_spares(&cluster, &[2]).await;
     let endpoints = format!("--endpoints={}", cluster.addresses(2).client);
-    for release in Release::all() {
+    for release in [Release::zero(), Release::one(), Release::two()].into_iter().flatten() {
         let binary = release.binary.to_str().unwrap();
         let listed = run_program(binary, &["member", "list", "--output=json", &endpoints]).await;
         let list: Value = serde_json::from_str(&listed.exited_with(0).stdout).unwrap();
