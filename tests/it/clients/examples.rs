@@ -102,7 +102,7 @@ async fn shell_service_is_registered_while_it_runs() {
 #[tokio::test]
 #[ignore = "long: foreign"]
 async fn simple_calls_return_the_documented_responses() {
-    let cluster = Cluster::start(3).await;
+    let cluster = Cluster::start_with(3, "allow_invoke = true").await;
     for (program, calls) in [("simple_register.py", 4), ("simple_calls.py", 6)] {
         let Some(process) = start(&cluster, "python3", program, &[]).await else {
             return;

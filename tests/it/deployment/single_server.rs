@@ -42,7 +42,12 @@ impl SingleServer {
 
     /// Starts a server that bootstraps a cluster, and waits until it responds.
     pub(crate) async fn start(&self) -> Process {
-        let process = Process::start(self.files.path(), "server", self.server_arguments(&["--bootstrap"]));
+        self.start_with(&["--bootstrap"]).await
+    }
+
+    /// Starts a server with these flags, and waits until it responds.
+    pub(crate) async fn start_with(&self, flags: &[&str]) -> Process {
+        let process = Process::start(self.files.path(), "server", self.server_arguments(flags));
         let endpoints = format!("--endpoints={}", self.addresses().client);
         eventually(READY_WITHIN, "the server responds", async || {
             let finished = run(["services", &endpoints, "--timeout=1s"]).await;

@@ -147,7 +147,7 @@ async fn revision(http: &HttpApi) -> u64 {
 
 #[tokio::test]
 async fn bad_requests_fail_with_a_reason_and_change_nothing() {
-    let cluster = Cluster::start(1).await;
+    let cluster = Cluster::start_with(1, "allow_invoke = true").await;
     let http = HttpApi::of(cluster.member(1));
     let before = revision(&http).await;
     let dots = format!("/v1/services?{}=1", ".".repeat(20_000));

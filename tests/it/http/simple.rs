@@ -95,7 +95,7 @@ async fn programs_register_send_heartbeats_and_are_found() {
 
 /// A cluster with the services `orders` and `broken`, the address of an instance of `orders`, and its requests.
 async fn called_services() -> (Cluster, HttpApi, SocketAddr, Arc<Mutex<Vec<String>>>) {
-    let cluster = Cluster::start(1).await;
+    let cluster = Cluster::start_with(1, "allow_invoke = true").await;
     let http = HttpApi::of(cluster.member(1));
     let (orders, requests) = instance("200 OK").await;
     let (broken, _) = instance("500 Internal Server Error").await;
@@ -178,7 +178,7 @@ async fn responses_of_several_services_have_the_order_of_the_request_and_can_be_
 async fn instances_in_refused_networks_are_not_called() {
     // Unlike the members of other tests, this one refuses loopback addresses, as by default.
     let server = SingleServer::new();
-    let _process = server.start().await;
+    let _process = server.start_with(&["--bootstrap", "--allow-invoke"]).await;
     let http = HttpApi::at(server.addresses().client);
     let (address, requests) = instance("200 OK").await;
     let body = json!({ "name": "local", "address": address.to_string(), "version": "1" });
@@ -187,5 +187,24 @@ async fn instances_in_refused_networks_are_not_called() {
     assert_eq!(refused.reason(), "INSTANCE_FAILED");
     let message = refused.json()["message"].to_string();
     assert!(message.contains("127.0.0.0/8"), "{message}");
+    assert!(requests.lock().await.is_empty());
+}
+
+#[tokio::test]
+async fn instances_are_not_called_without_allow_invoke() {
+    let cluster = Cluster::start(1).await;
+    let http = HttpApi::of(cluster.member(1));
+    let (address, requests) = instance("200 OK").await;
+    let body = json!({ "name": "orders", "address": address.to_string(), "version": "1" });
+    send(&http, "/simple/register", body).await.ok();
+    for (path, field) in [
+        ("/simple/invoke", "service_metadata"),
+        ("/simple/dispatch", "service_metadata_list"),
+    ] {
+        let refused = send(&http, path, json!({ field: { "name": "orders" } })).await;
+        assert_eq!(refused.reason(), "PERMISSION_DENIED", "{path}");
+        let message = refused.json()["message"].to_string();
+        assert!(message.contains("allow_invoke"), "{message}");
+    }
     assert!(requests.lock().await.is_empty());
 }

@@ -94,6 +94,9 @@ pub(crate) struct ServerArgs {
     /// Allow health checks to probe these networks although they are denied by default.
     #[arg(long, value_name = "NET,…", value_delimiter = ',')]
     probe_allow: Option<Vec<String>>,
+    /// Let clients that may read a service send HTTP requests to its instances through this member.
+    #[arg(long)]
+    allow_invoke: bool,
     /// The format of log lines: `text` or `json`.
     #[arg(long, value_name = "FORMAT")]
     log_format: Option<String>,
@@ -135,6 +138,7 @@ impl ServerArgs {
             replace: self.replace.clone(),
             rejoin: if_set(self.rejoin),
             probe_allow: self.probe_allow.clone(),
+            allow_invoke: if_set(self.allow_invoke),
             log_format: self.log_format.clone(),
             log_level: self.log_level.clone(),
             standalone: self.standalone,

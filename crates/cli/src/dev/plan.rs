@@ -3,6 +3,7 @@
 use std::{
     fs, io,
     net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket},
+    os::unix::fs::{DirBuilderExt as _, PermissionsExt as _},
     path::{Path, PathBuf},
 };
 
@@ -180,6 +181,7 @@ impl Plan {
                 .map(|address| format!("--listen-eureka={address}")),
         );
         arguments.push(PROBE_ALLOW.to_owned());
+        arguments.push("--allow-invoke".to_owned());
         arguments.push(match number {
             1 => "--bootstrap".to_owned(),
             _ => format!("--join={}", self.peer_address(1)),
@@ -293,11 +295,13 @@ impl Directory {
         let Some(path) = requested else {
             return tempfile::Builder::new()
                 .prefix("quorate-dev-")
+                .permissions(fs::Permissions::from_mode(0o700))
                 .tempdir()
                 .map(Self::Temporary)
                 .map_err(|error| directory_failure(&std::env::temp_dir(), &error));
         };
-        fs::create_dir_all(path).map_err(|error| directory_failure(path, &error))?;
+        let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(path);
+        created.map_err(|error| directory_failure(path, &error))?;
         Ok(Self::Persistent(path.to_owned()))
     }
 }

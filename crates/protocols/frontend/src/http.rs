@@ -62,8 +62,13 @@ struct Shared {
 }
 
 /// All routes of the client listener: the gRPC services, and the HTTP API over them. `serving` reports whether the
-/// member accepts requests. `instances` sends requests to instances.
-pub fn router(gateway: Gateway, services: Services, serving: Receiver<bool>, instances: InstanceClient) -> Router {
+/// member accepts requests. `instances` sends requests to instances; without it, the routes that do so are off.
+pub fn router(
+    gateway: Gateway,
+    services: Services,
+    serving: Receiver<bool>,
+    instances: Option<InstanceClient>,
+) -> Router {
     let shared = Arc::new(Shared {
         gateway,
         services,

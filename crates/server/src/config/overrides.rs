@@ -51,6 +51,8 @@ pub struct ConfigOverrides {
     pub rejoin: Option<bool>,
     /// `--probe-allow`: networks that health checks may probe although they are denied by default.
     pub probe_allow: Option<Vec<String>>,
+    /// `--allow-invoke`: serve the routes that call instances.
+    pub allow_invoke: Option<bool>,
     /// `--log-format`: `text` or `json`.
     pub log_format: Option<String>,
     /// `--log-level`: a level, or a filter such as `info,quorate_registry=debug`.

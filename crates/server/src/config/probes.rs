@@ -12,6 +12,7 @@ use super::{ConfigError, layers::Layers, notation::networks, settings::Settings}
 pub struct ProbeConfig {
     policy: ProbePolicy,
     ca_file: Option<PathBuf>,
+    allows_invoke: bool,
 }
 
 // === impl ProbeConfig ===
@@ -28,6 +29,7 @@ impl ProbeConfig {
         Ok(Self {
             policy: policy.map_err(|problem| refused(ALLOW, problem))?,
             ca_file: settings.probe_ca_file.as_ref().map(PathBuf::from),
+            allows_invoke: settings.allow_invoke,
         })
     }
 
@@ -39,5 +41,10 @@ impl ProbeConfig {
     /// The trusted certificate authorities in PEM format, for checks that specify none. Without them, such checks fail.
     pub fn ca_file(&self) -> Option<&Path> {
         self.ca_file.as_deref()
+    }
+
+    /// Whether clients may call instances through this member.
+    pub fn allows_invoke(&self) -> bool {
+        self.allows_invoke
     }
 }

@@ -131,6 +131,7 @@ impl<'a> Protocols<'a> {
         let (status, serving) = ServingStatus::start(self.registry.readiness(), &self.tasks.main);
         let services = grpc::services(self.registry, serving.clone(), &self.tasks.clients.stopping());
         self.registry.counters().include(TraceExport::counters());
+        let instances = self.config.probes().allows_invoke().then_some(instances);
         let router = http::router(self.gateway.clone(), services.clone(), serving, instances);
         let xds = quorate_xds::router(quorate_xds::Parts {
             gateway: self.gateway.clone(),

@@ -54,7 +54,8 @@ const TRACE_CONTEXT: [HeaderName; 2] = [
 
 /// Sends requests to instances, within limits.
 pub(in crate::http) struct Calls {
-    client: InstanceClient,
+    /// Absent if calls are off.
+    client: Option<InstanceClient>,
     running: Arc<FairQueue>,
 }
 
@@ -69,7 +70,7 @@ struct Content {
 // === impl Calls ===
 
 impl Calls {
-    pub(in crate::http) fn new(client: InstanceClient) -> Self {
+    pub(in crate::http) fn new(client: Option<InstanceClient>) -> Self {
         Self {
             client,
             running: Arc::new(FairQueue::with_reserve(CALLS_MAX)),
@@ -79,7 +80,7 @@ impl Calls {
 
 /// Calls one instance of a service, and returns its response.
 pub(super) async fn invoke(mut request: SimpleRequest) -> Result<Answer, Failure> {
-    refuse_loop(&request.http).await?;
+    let client = client_for(&request.http).await?;
     let content = Content::take(&mut request.fields, None)?;
     let target = match request.fields.remove("service_metadata") {
         Some(target) => {
@@ -89,13 +90,13 @@ pub(super) async fn invoke(mut request: SimpleRequest) -> Result<Answer, Failure
         None => Json::Object(std::mem::take(&mut request.fields)),
     };
     let _running = enter(&request.http, 1).await?;
-    let body = call(&request.http, target, content, limits::REQUEST_LEN_MAX).await?;
+    let body = call(&request.http, &client, target, content, limits::REQUEST_LEN_MAX).await?;
     Ok(Answer::of_text(success(&body)))
 }
 
 /// Calls one instance of each service in the list at the same time. The responses have the order of the list.
 pub(super) async fn dispatch(mut request: SimpleRequest) -> Result<Answer, Failure> {
-    refuse_loop(&request.http).await?;
+    let client = client_for(&request.http).await?;
     let content = Content::take(&mut request.fields, None)?;
     let targets = match request.fields.remove("service_metadata_list") {
         Some(Json::Array(targets)) if targets.len() <= DISPATCHED_MAX => targets,
@@ -113,7 +114,7 @@ pub(super) async fn dispatch(mut request: SimpleRequest) -> Result<Answer, Failu
             .as_object_mut()
             .map(|fields| Content::take(fields, Some(&content)));
         let content = own.transpose()?.unwrap_or_else(|| content.clone());
-        call(&request.http, target, content, len_max).await
+        call(&request.http, &client, target, content, len_max).await
     });
     let mut text = br#"{"response_list":["#.to_vec();
     for (index, result) in join_all(calls).await.into_iter().enumerate() {
@@ -170,7 +171,12 @@ fn refuse_rest(fields: &Map<String, Json>) -> Result<(), InvalidField> {
     })
 }
 
-async fn refuse_loop(request: &HttpRequest) -> Result<(), Failure> {
+/// Returns the client for the calls of a request, unless calls are off or the request is a call itself.
+async fn client_for(request: &HttpRequest) -> Result<InstanceClient, Failure> {
+    let Some(client) = request.shared.calls.client.clone() else {
+        let problem = "this member does not call instances: set allow_invoke in its configuration".to_owned();
+        return Err(request.call().refuse("allow_invoke", problem).await.into());
+    };
     let is_from_member = request.head.headers.get_all(VIA).iter().any(|via| via == VIA_MEMBER);
     if is_from_member {
         let problem = "a member has sent this call: an instance has the address of a member".to_owned();
@@ -180,7 +186,7 @@ async fn refuse_loop(request: &HttpRequest) -> Result<(), Failure> {
             .await
             .into());
     }
-    Ok(())
+    Ok(client)
 }
 
 /// Waits until the request may make this number of calls.
@@ -197,7 +203,13 @@ async fn enter(request: &HttpRequest, calls: usize) -> Result<Admission, Failure
 }
 
 /// Calls an instance, and returns the body of its response, of at most `len_max` bytes.
-async fn call(request: &HttpRequest, target: Json, content: Content, len_max: usize) -> Result<Bytes, Failure> {
+async fn call(
+    request: &HttpRequest,
+    client: &InstanceClient,
+    target: Json,
+    content: Content,
+    len_max: usize,
+) -> Result<Bytes, Failure> {
     let among = condition_query(target)?;
     if among.service.is_empty() {
         return Err(InvalidField::missing("name", "the name of the service").into());
@@ -227,11 +239,7 @@ async fn call(request: &HttpRequest, target: Json, content: Content, len_max: us
     let trace_headers = TRACE_CONTEXT.map(|name| request.head.headers.get(&name).map(|value| (name, value.clone())));
     forwarded.headers_mut().extend(trace_headers.into_iter().flatten());
     request.call().next_step();
-    let sent = request
-        .shared
-        .calls
-        .client
-        .send(&endpoint, forwarded, len_max, TIME_MAX);
+    let sent = client.send(&endpoint, forwarded, len_max, TIME_MAX);
     let response = sent.await.map_err(failed)?;
     if !response.status().is_success() {
         return Err(failed(format!("HTTP {}", response.status().as_u16())));
