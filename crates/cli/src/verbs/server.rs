@@ -34,6 +34,8 @@ pub(super) fn run(global: &GlobalArgs, args: &ServerArgs) -> Result<ExitCode, Fa
         output::write(&mut io::stdout(), verdict.as_bytes())?;
         return Ok(ExitCode::SUCCESS);
     }
+    // New files must be private even in a data directory whose mode this process cannot change.
+    rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
     let releasing = thread::Builder::new().name("memory-release".to_owned());
     releasing
         .spawn(release_free_memory)

@@ -3,7 +3,7 @@
 mod schedule;
 mod target;
 
-use std::{path::Path, process::ExitCode};
+use std::{fs::Permissions, os::unix::fs::PermissionsExt as _, path::Path, process::ExitCode};
 
 use quorate_client::ClusterResponse;
 use quorate_server::{
@@ -106,7 +106,9 @@ async fn save_cluster(context: &Context, target: Target) -> Result<Saved, Failur
 
 async fn save_stopped(directory: &Path, target: Target) -> Result<Saved, Failure> {
     let failed = |error: BackupError| Failure::Failed(error.to_string());
-    let scratch = tempfile::tempdir()
+    let scratch = tempfile::Builder::new()
+        .permissions(Permissions::from_mode(0o700))
+        .tempdir()
         .map_err(|error| Failure::Failed(format!("cannot create a temporary directory: {error}; set TMPDIR")))?;
     let (directory, scratch_path) = (directory.to_path_buf(), scratch.path().to_path_buf());
     let pieces = spawn_blocking(move || stopped_snapshot(&directory, &scratch_path)).await;

@@ -30,6 +30,7 @@ pub(crate) mod format;
 mod former;
 mod leftovers;
 mod open;
+mod permissions;
 
 use std::{
     fs::{self, File, TryLockError},
@@ -107,7 +108,7 @@ impl DataDir {
         !path.exists() || matches!(inspect(path), Ok(None))
     }
 
-    /// Locks the directory at `path`, and creates it if it does not exist.
+    /// Locks the directory at `path`, and creates it if it does not exist. Other users lose their access to it.
     ///
     /// A directory that is not ours, has a newer version, is locked by another process, or belongs to a removed member
     /// is rejected unchanged.
@@ -120,6 +121,7 @@ impl DataDir {
         let lock = take_lock(&path)?;
         // Another process may have changed the directory before the lock was taken.
         let format = inspect(&path)?;
+        permissions::make_private(&path);
         Ok(Self {
             path,
             lock: Arc::new(lock),

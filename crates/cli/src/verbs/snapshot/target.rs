@@ -3,7 +3,7 @@
 use std::{
     fs::{self, File},
     io::{self, IsTerminal as _},
-    os::fd::AsFd as _,
+    os::{fd::AsFd as _, unix::fs::OpenOptionsExt as _},
     path::{Path, PathBuf},
 };
 
@@ -76,7 +76,12 @@ impl Target {
         );
         if is_special {
             // Not truncated yet, because the cluster may not respond. A link may point to a file that does not exist.
-            let options = File::options().write(true).create(true).truncate(false).clone();
+            let options = File::options()
+                .write(true)
+                .create(true)
+                .truncate(false)
+                .mode(0o600)
+                .clone();
             let file = options.open(&path).map_err(failed)?;
             return Ok(Self::Stream { path, file });
         }

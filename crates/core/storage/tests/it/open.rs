@@ -411,6 +411,21 @@ fn directory_without_permissions_is_reported() {
 }
 
 #[test]
+fn existing_directory_and_its_entries_become_private() {
+    let dir = used_dir();
+    let entries = fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().path());
+    let paths: Vec<PathBuf> = entries.chain([dir.path().to_owned()]).collect();
+    for path in &paths {
+        fs::set_permissions(path, fs::Permissions::from_mode(0o775)).unwrap();
+    }
+    DataDir::lock(dir.path()).unwrap();
+    for path in &paths {
+        let mode = fs::metadata(path).unwrap().permissions().mode();
+        assert_eq!(mode & 0o777, 0o700, "{}", path.display());
+    }
+}
+
+#[test]
 fn join_nonce_is_removed_when_the_directory_gets_its_identity() {
     let dir = tempfile::tempdir().unwrap();
     let nonce = JoinNonce::new(u128::MAX - 5);
