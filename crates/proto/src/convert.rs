@@ -35,6 +35,7 @@ pub use check::*;
 pub use explanation::*;
 pub use field::FieldContext;
 pub use guard::*;
+pub use instance::instance_to_wire;
 pub use keys::*;
 pub use labels::merge_labels;
 pub use operator::*;

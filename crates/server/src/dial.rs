@@ -2,7 +2,7 @@
 
 use std::{
     io,
-    net::{IpAddr, SocketAddr},
+    net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket},
     sync::Arc,
 };
 
@@ -34,6 +34,21 @@ impl Dial for TcpDial {
         Box::pin(async move { resolver.resolve_for(team, &host).await })
     }
 
+    /// Asks the routing table through a UDP socket, so that addresses count as soon as an interface has them.
+    fn is_own(&self, ip: IpAddr) -> io::Result<bool> {
+        /// Any port will do, because nothing is sent.
+        const PORT: u16 = 9;
+        let ip = ip.to_canonical();
+        // Binding alone proves nothing on a host with `ip_nonlocal_bind`. IPv4 has routes only from own addresses, and
+        // IPv6 chooses an own destination as the source.
+        let source = if ip.is_ipv4() { ip } else { Ipv6Addr::UNSPECIFIED.into() };
+        match UdpSocket::bind((source, 0)) {
+            Ok(socket) => Ok(socket.connect((ip, PORT)).is_ok() && socket.local_addr()?.ip() == ip),
+            Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
     fn for_team(&self, team: u64) -> Option<Arc<dyn Dial>> {
         let (resolver, team) = (Arc::clone(&self.resolver), Some(team));
         Some(Arc::new(Self { resolver, team }))
@@ -56,6 +71,22 @@ mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     use super::*;
+
+    #[test]
+    fn loopback_addresses_are_own_and_addresses_for_documentation_are_not() {
+        for (ip, expected) in [
+            ("127.0.0.1", true),
+            ("127.0.0.2", true),
+            ("::ffff:127.0.0.1", true),
+            ("203.0.113.77", false),
+        ] {
+            assert_eq!(
+                TcpDial::default().is_own(ip.parse().unwrap()).unwrap(),
+                expected,
+                "{ip}"
+            );
+        }
+    }
 
     #[tokio::test]
     #[expect(clippy::disallowed_methods, reason = "the test is the server")]

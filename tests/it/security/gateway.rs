@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod browsers;
+mod check_secrets;
 mod consul_rights;
 mod costliest;
 mod eureka_rights;
@@ -49,6 +50,7 @@ impl Fixture {
         let flags = [
             "--bootstrap".to_owned(),
             "--probe-allow=127.0.0.0/8".to_owned(),
+            "--allow-invoke".to_owned(),
             format!("--listen-consul={}", consul::address(&cluster, 1)),
             format!("--listen-eureka={}", eureka::address(&cluster, 1)),
             format!("--listen-dns={}", DnsClient::of(&cluster, 1).0),

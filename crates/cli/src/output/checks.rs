@@ -63,6 +63,7 @@ enum ProbeView {
         status_max: u16,
         body_contains: String,
         tls: Option<TlsView>,
+        redacted: bool,
     },
     Tcp {},
     Grpc {
@@ -156,6 +157,7 @@ impl ProbeView {
             status_max: parts.status.max(),
             body_contains: text_or_empty(parts.body_contains.as_ref()),
             tls: parts.tls.as_ref().map(TlsView::from),
+            redacted: probe.is_redacted(),
         }
     }
 }

@@ -170,6 +170,15 @@ impl Checks {
         self.0.is_none()
     }
 
+    /// Whether the check at `index` sends headers, a query or a body, which often contain credentials.
+    pub fn may_have_secrets(&self, index: usize) -> bool {
+        let Some(Probe::Http(http)) = self.as_slice().get(index).map(|check| &check.probe) else {
+            return false;
+        };
+        let HttpProbeParts { path, headers, .. } = http.parts();
+        !headers.is_empty() || path.as_str().contains('?') || self.options(index).body.is_some()
+    }
+
     /// Rejects checks of endpoints that do not exist.
     ///
     /// The error becomes part of the replicated state when an update is rejected. Its text must never change, or

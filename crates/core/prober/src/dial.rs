@@ -24,10 +24,24 @@ pub trait Dial: fmt::Debug + Send + Sync + 'static {
     /// Opens a connection.
     fn connect(&self, address: SocketAddr) -> BoxFuture<'static, io::Result<BoxIo>>;
 
+    /// Whether `ip` is an address of this host. Sends nothing.
+    fn is_own(&self, _ip: IpAddr) -> io::Result<bool> {
+        Ok(false)
+    }
+
     /// A replacement whose lookups count to a [team](crate::Team), if lookups are limited.
     fn for_team(&self, _team: u64) -> Option<Arc<dyn Dial>> {
         None
     }
+}
+
+/// What a connection is used for. Connections of a host to itself bypass its firewall, so only harmless ones go there.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// A check that chooses at most a path, and reveals only a status.
+    HarmlessCheck,
+    /// A request that could change something, or that reveals the content of its response.
+    AnyRequest,
 }
 
 /// The reason why no connection was opened. It becomes the output of the check.
@@ -39,6 +53,11 @@ pub(crate) enum DialError {
     NoAddress { host: String },
     #[error("{ip} must not be probed: this member refuses {network}")]
     Refused { ip: IpAddr, network: IpNet },
+    #[error(
+        "{ip} is this member's own address: without probe_allow, it gets only TCP and gRPC checks, and GET or HEAD \
+         checks without headers, a body or an expected text"
+    )]
+    OwnAddress { ip: IpAddr },
     #[error("cannot connect to {address}: {error}")]
     Failed { address: SocketAddr, error: io::Error },
 }
@@ -48,6 +67,7 @@ pub(crate) async fn connect_allowed(
     dial: &dyn Dial,
     policy: &ProbePolicy,
     endpoint: &Endpoint,
+    purpose: Purpose,
 ) -> Result<BoxIo, DialError> {
     let ips = match endpoint.address.kind() {
         AddressKind::Ip(ip) => vec![*ip],
@@ -58,8 +78,11 @@ pub(crate) async fn connect_allowed(
             return Err(DialError::Refused { ip, network });
         }
         let address = SocketAddr::new(ip, endpoint.port.get());
-        let connected = dial.connect(address).await;
-        connected.map_err(|error| DialError::Failed { address, error })
+        let failed = |error| DialError::Failed { address, error };
+        if purpose == Purpose::AnyRequest && !policy.opens_own_address(ip) && dial.is_own(ip).map_err(failed)? {
+            return Err(DialError::OwnAddress { ip });
+        }
+        dial.connect(address).await.map_err(failed)
     });
     connected.await.map_err(|error| {
         error.unwrap_or_else(|| DialError::NoAddress {

@@ -11,7 +11,7 @@ use hyper_util::rt::TokioIo;
 use quorate_model::{Clock, Endpoint, Tls};
 use tokio::time::timeout;
 
-use crate::{ProbeConfig, probe::ProbeClient, probe::describe};
+use crate::{ProbeConfig, dial::Purpose, probe::ProbeClient, probe::describe};
 
 /// The memory for the headers of a response: more than any healthy server sends.
 const HEADERS_LEN_MAX: usize = 32 << 10;
@@ -58,7 +58,10 @@ impl InstanceClient {
             server_name: None,
             ca_pem: None,
         });
-        let io = self.0.connect(endpoint, tls.as_ref(), b"http/1.1").await;
+        let io = self
+            .0
+            .connect(endpoint, tls.as_ref(), b"http/1.1", Purpose::AnyRequest)
+            .await;
         let io = io.map_err(|failure| failure.message)?;
         let host = HeaderValue::from_str(&endpoint.to_string()).map_err(|error| error.to_string())?;
         request.headers_mut().insert(header::HOST, host);

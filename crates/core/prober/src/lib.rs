@@ -11,7 +11,8 @@
 //! - A probe without a response fails only if the members that confirm it get none either, or are unavailable.
 //! - Results for targets that are no longer on the list are discarded.
 //! - Only the endpoints of an instance are probed, and none in a network that the policy refuses, also where a host
-//!   name resolves to it. Redirects are not followed.
+//!   name resolves to it, or a redirect leads there.
+//! - Only harmless checks go to an address of this host, unless the policy allows more.
 //! - The number of concurrent probes is limited, and targets that do not respond cannot use all slots.
 
 mod confirm;

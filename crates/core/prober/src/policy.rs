@@ -118,6 +118,13 @@ impl ProbePolicy {
         forms.find_map(|ip| self.refused_form_by(ip))
     }
 
+    /// Whether `ip` may get any request if it is an address of this host. Loopback addresses lead to the same host, so
+    /// a policy that permits them permits this too.
+    pub(crate) fn opens_own_address(&self, ip: IpAddr) -> bool {
+        let is_listed = self.allowed.iter().any(|network| network.contains(&ip.to_canonical()));
+        is_listed || self.refused_by(Ipv4Addr::LOCALHOST.into()).is_none()
+    }
+
     fn refused_form_by(&self, ip: IpAddr) -> Option<IpNet> {
         let contains_ip = |network: &&IpNet| network.contains(&ip);
         if let Some(local) = self.local.iter().find(contains_ip) {

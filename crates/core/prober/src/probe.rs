@@ -14,7 +14,7 @@ pub(crate) use http::describe;
 
 use crate::{
     BoxIo, CheckTarget, Confirmation, ProbeConfig,
-    dial::{self, DialError},
+    dial::{self, DialError, Purpose},
     tls::TlsClient,
 };
 
@@ -77,9 +77,11 @@ impl From<DialError> for ProbeFailure {
     fn from(error: DialError) -> Self {
         let contact = match error {
             DialError::Refused { .. } => Contact::Forbidden,
-            DialError::Unresolved { .. } | DialError::NoAddress { .. } | DialError::Failed { .. } => {
-                Contact::NoResponse
-            }
+            // Another member can run a check that is refused at an own address: the firewall applies to that member.
+            DialError::OwnAddress { .. }
+            | DialError::Unresolved { .. }
+            | DialError::NoAddress { .. }
+            | DialError::Failed { .. } => Contact::NoResponse,
         };
         Self {
             contact,
@@ -205,12 +207,14 @@ impl ProbeClient {
     ) -> Result<(Verdict, String), ProbeFailure> {
         match probe {
             Probe::Tcp => {
-                self.connect(endpoint, None, &[]).await?;
+                self.connect(endpoint, None, &[], Purpose::HarmlessCheck).await?;
                 Ok((Verdict::Passing, "connected".to_owned()))
             }
             Probe::Http(probe) => http::check(self, probe, options, endpoint).await,
             Probe::Grpc(probe) => {
-                let io = self.connect(endpoint, probe.tls.as_ref(), b"h2").await?;
+                let io = self
+                    .connect(endpoint, probe.tls.as_ref(), b"h2", Purpose::HarmlessCheck)
+                    .await?;
                 Ok((Verdict::Passing, grpc::check_health(io, probe, endpoint).await?))
             }
             Probe::Reported => Err(ProbeFailure::no_response(
@@ -224,9 +228,10 @@ impl ProbeClient {
         endpoint: &Endpoint,
         tls: Option<&Tls>,
         protocol: &'static [u8],
+        purpose: Purpose,
     ) -> Result<BoxIo, ProbeFailure> {
         let ProbeConfig { dial, policy, .. } = &self.config;
-        let io = dial::connect_allowed(&**dial, policy, endpoint).await?;
+        let io = dial::connect_allowed(&**dial, policy, endpoint, purpose).await?;
         let Some(tls) = tls else {
             return Ok(io);
         };

@@ -6,9 +6,10 @@ use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use quorate_consensus::{Capture, SnapshotPieces, Stopping};
 use quorate_model::{
-    ClusterAction, Consistency, Permission, ServiceAction,
+    ClusterAction, Consistency, NamespaceName, Permission, ServiceAction, ServiceKey, ServiceName,
     keys::{KeyAction, KeyPermission},
 };
+use quorate_state::State;
 use tokio::{
     sync::{OwnedSemaphorePermit, mpsc},
     time::timeout,
@@ -35,7 +36,7 @@ pub struct SnapshotStream {
     /// `None` marks the end of the file, so that an aborted stream differs from a complete one.
     pieces: mpsc::Receiver<Option<Bytes>>,
     ended: bool,
-    /// The permission for the keys in the snapshot, if the caller needs one.
+    /// The permission for the secrets in the snapshot, if the caller needs one.
     for_keys: Option<KeyPermission>,
 }
 
@@ -54,7 +55,7 @@ impl CallerRegistry {
         let (capture, mut header) = self.capture(&deadline).await?;
         let (state, token) = (capture.state(), self.caller.token_id());
         let is_backup_token = token.is_some_and(|id| state.access().backup_tokens().contains(&id));
-        let for_keys = (!state.keys().is_empty() && !is_backup_token).then_some(KeyPermission::All(KeyAction::Read));
+        let for_keys = (!is_backup_token && may_have_secrets(state)).then_some(KeyPermission::All(KeyAction::Read));
         if let Some(permission) = for_keys.clone() {
             self.authorize_read(permission, Consistency::Stale, &deadline).await?;
         }
@@ -90,6 +91,17 @@ impl CallerRegistry {
             retry_after: limits.snapshot_retry_after,
         }
     }
+}
+
+/// Whether the state has keys, or checks that readers of services see only in part.
+fn may_have_secrets(state: &State) -> bool {
+    let first = ServiceKey {
+        namespace: NamespaceName::lowest(),
+        service: ServiceName::lowest(),
+    };
+    let instances = state.services_from(first).flat_map(|service| service.instances());
+    let mut checks = instances.map(|instance| instance.spec().checks());
+    !state.keys().is_empty() || checks.any(|checks| (0..checks.len()).any(|index| checks.may_have_secrets(index)))
 }
 
 /// Creates and sends the pieces of a file.

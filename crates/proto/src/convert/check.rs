@@ -21,9 +21,18 @@ pub fn checks(messages: Vec<pb::Check>) -> Result<Checks, InvalidField> {
     // Only one more than the limit is parsed: that is enough to reject the list.
     let messages = messages.into_iter().take(limits::CHECKS_MAX + 1).enumerate();
     let parsed: Result<Vec<_>, InvalidField> = messages
-        .map(|(index, message)| check_with_options(message).map_err(|error| error.within(&format!("checks[{index}]"))))
+        .map(|(index, message)| complete_check(message).map_err(|error| error.within(&format!("checks[{index}]"))))
         .collect();
     Checks::with_options(parsed?).field("checks")
+}
+
+/// Rejects a redacted check: registering it would erase the omitted parts.
+fn complete_check(message: pb::Check) -> Result<(Check, CheckOptions), InvalidField> {
+    if matches!(&message.probe, Some(parts::Probe::Http(http)) if http.redacted) {
+        let problem = "it comes from a response without its headers, query and body; read it with GetInstance";
+        return Err(InvalidField::new("http.redacted", InvalidValue::new("check", problem)));
+    }
+    check_with_options(message)
 }
 
 /// The messages for the health checks of an instance.
@@ -36,14 +45,31 @@ pub fn checks_to_wire(checks: &Checks) -> Vec<pb::Check> {
 }
 
 /// The messages for the health checks of an instance and their states.
-pub(crate) fn check_states_to_wire(instance: &Instance) -> Vec<pb::CheckState> {
-    let checks = checks_to_wire(instance.spec().checks()).into_iter();
+pub(crate) fn check_states_to_wire(instance: &Instance, shows_secrets: bool) -> Vec<pb::CheckState> {
+    let mut checks = checks_to_wire(instance.spec().checks());
+    for (index, check) in checks.iter_mut().enumerate() {
+        if !shows_secrets && instance.spec().checks().may_have_secrets(index) {
+            redact(check);
+        }
+    }
     let message = |(check, state): (pb::Check, &CheckState)| pb::CheckState {
         check: Some(check),
         health: convert::health_to_wire(state.health).into(),
         output: state.output.to_string(),
     };
-    checks.zip(instance.check_states()).map(message).collect()
+    checks.into_iter().zip(instance.check_states()).map(message).collect()
+}
+
+/// Removes the headers, the query and the body.
+fn redact(check: &mut pb::Check) {
+    if let Some(parts::Probe::Http(http)) = &mut check.probe {
+        http.redacted = true;
+        http.headers.clear();
+        http.path.truncate(http.path.find('?').unwrap_or(http.path.len()));
+    }
+    if let Some(options) = &mut check.options {
+        options.body.clear();
+    }
 }
 
 /// Parses the health checks of an instance and their states.
@@ -176,7 +202,7 @@ fn http(message: parts::HttpProbe) -> Result<HttpProbe, InvalidField> {
         tls: message.tls.map(tls).transpose()?,
     };
     // A combination of fields is invalid, so no single field is named.
-    HttpProbe::new(parts).field("probe")
+    Ok(HttpProbe::new(parts).field("probe")?.with_redacted(message.redacted))
 }
 
 fn http_to_wire(http: &HttpProbe) -> parts::HttpProbe {
@@ -199,6 +225,7 @@ fn http_to_wire(http: &HttpProbe) -> parts::HttpProbe {
         status_max: status.max().into(),
         body_contains: optional_to_wire(body_contains.as_ref()),
         tls: tls.as_ref().map(tls_to_wire),
+        redacted: http.is_redacted(),
     }
 }
 

@@ -14,56 +14,62 @@ use crate::{
     registry as pb,
 };
 
+/// The message for every reader: without the headers, queries and bodies of checks. So callers can share its bytes.
 impl From<&ResolvedInstance> for pb::Instance {
     fn from(found: &ResolvedInstance) -> Self {
-        let ResolvedInstance { instance, standing } = found;
-        let (key, spec) = (instance.key(), instance.spec());
-        // Released clients reject unknown kinds, and expect an override for a state that the owner has not set.
-        let overrides = if standing.is_idle() {
-            standing.overrides.with(OverrideKind::Disable)
-        } else {
-            standing.overrides
-        };
-        let mut message = Self {
-            namespace: key.namespace.to_string(),
-            service: key.service.to_string(),
-            id: key.id.to_string(),
-            version: optional_to_wire(spec.version()),
-            endpoints: field::endpoints_to_wire(spec.endpoints()),
-            weight: standing.weight.get().into(),
-            region: optional_to_wire(spec.locality().region.as_ref()),
-            zone: optional_to_wire(spec.locality().zone.as_ref()),
-            metadata: field::metadata_to_wire(spec.metadata()),
-            tags: field::tags_to_wire(spec.tags()),
-            health: convert::health_to_wire(instance.health()).into(),
-            availability: convert::availability_to_wire(standing.availability).into(),
-            owner: optional_to_wire(spec.holder().owner.as_ref()),
-            generation: instance.generation().get(),
-            create_revision: instance.create_revision().get(),
-            modify_revision: instance.modify_revision().get(),
-            registered_at_ms: instance.registered_at_ms(),
-            incarnation: spec.holder().incarnation.map_or(0, Incarnation::get),
-            overrides: overrides
-                .iter()
-                .map(|kind| convert::override_kind_to_wire(kind).into())
-                .collect(),
-            lease_id: instance.lease().map_or(0, LeaseId::get),
-            liveness: convert::liveness_to_wire(standing.liveness).into(),
-            checks: convert::check_states_to_wire(instance),
-            drain_remaining_ms: standing.drain_remaining_ms,
-            load: standing.load.map(Load::get),
-            origin: instance.origin().map(|origin| pb::Origin {
-                name: origin.name.to_string(),
-                standby: origin.standby,
-                idle: standing.is_idle(),
-            }),
-            traffic: None,
-            more_labels: None,
-        };
-        let room = labels::split(instance, &mut message);
-        traffic::show(instance, found.scale(), &mut message, room);
-        message
+        instance_to_wire(found, false)
     }
+}
+
+/// The message for an instance. With `shows_secrets`, it contains the headers, queries and bodies of its checks.
+pub fn instance_to_wire(found: &ResolvedInstance, shows_secrets: bool) -> pb::Instance {
+    let ResolvedInstance { instance, standing } = found;
+    let (key, spec) = (instance.key(), instance.spec());
+    // Released clients reject unknown kinds, and expect an override for a state that the owner has not set.
+    let overrides = if standing.is_idle() {
+        standing.overrides.with(OverrideKind::Disable)
+    } else {
+        standing.overrides
+    };
+    let mut message = pb::Instance {
+        namespace: key.namespace.to_string(),
+        service: key.service.to_string(),
+        id: key.id.to_string(),
+        version: optional_to_wire(spec.version()),
+        endpoints: field::endpoints_to_wire(spec.endpoints()),
+        weight: standing.weight.get().into(),
+        region: optional_to_wire(spec.locality().region.as_ref()),
+        zone: optional_to_wire(spec.locality().zone.as_ref()),
+        metadata: field::metadata_to_wire(spec.metadata()),
+        tags: field::tags_to_wire(spec.tags()),
+        health: convert::health_to_wire(instance.health()).into(),
+        availability: convert::availability_to_wire(standing.availability).into(),
+        owner: optional_to_wire(spec.holder().owner.as_ref()),
+        generation: instance.generation().get(),
+        create_revision: instance.create_revision().get(),
+        modify_revision: instance.modify_revision().get(),
+        registered_at_ms: instance.registered_at_ms(),
+        incarnation: spec.holder().incarnation.map_or(0, Incarnation::get),
+        overrides: overrides
+            .iter()
+            .map(|kind| convert::override_kind_to_wire(kind).into())
+            .collect(),
+        lease_id: instance.lease().map_or(0, LeaseId::get),
+        liveness: convert::liveness_to_wire(standing.liveness).into(),
+        checks: convert::check_states_to_wire(instance, shows_secrets),
+        drain_remaining_ms: standing.drain_remaining_ms,
+        load: standing.load.map(Load::get),
+        origin: instance.origin().map(|origin| pb::Origin {
+            name: origin.name.to_string(),
+            standby: origin.standby,
+            idle: standing.is_idle(),
+        }),
+        traffic: None,
+        more_labels: None,
+    };
+    let room = labels::split(instance, &mut message);
+    traffic::show(instance, found.scale(), &mut message, room);
+    message
 }
 
 /// A message contains the effective state of an instance, but not the state that an override hides.

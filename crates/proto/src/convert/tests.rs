@@ -11,7 +11,7 @@ use crate::convert::strategies;
 proptest! {
     #[test]
     fn instance_survives_the_conversion(found in strategies::resolved_instance()) {
-        let message = pb::Instance::from(&found);
+        let message = instance_to_wire(&found, true);
         prop_assert_eq!(ResolvedInstance::try_from(message).unwrap(), found);
     }
 

@@ -247,6 +247,10 @@ pub mod check {
         /// TLS settings; absent for plain HTTP.
         #[prost(message, optional, tag = "7")]
         pub tls: ::core::option::Option<Tls>,
+        /// Whether this response omits the headers, the query or the `body` of the check. Only `GetInstance` and
+        /// `ListInstances` return them, to callers that may register the service. A redacted check cannot be registered.
+        #[prost(bool, tag = "8")]
+        pub redacted: bool,
     }
     /// See `tcp`.
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -54,7 +54,10 @@ pub struct HttpProbeParts {
 /// A request over HTTP/1.1 with the expected response. The status of a redirect is checked like any other, unless the
 /// options of the check follow redirects.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
-pub struct HttpProbe(HttpProbeParts);
+pub struct HttpProbe {
+    parts: HttpProbeParts,
+    is_redacted: bool,
+}
 
 /// The method of an HTTP probe.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -159,12 +162,27 @@ impl HttpProbe {
             let problem = "a response to HEAD has no body; use GET";
             return Err(InvalidValue::new("text of a body", problem));
         }
-        Ok(Self(parts))
+        Ok(Self {
+            parts,
+            is_redacted: false,
+        })
     }
 
     /// The fields.
     pub fn parts(&self) -> &HttpProbeParts {
-        &self.0
+        &self.parts
+    }
+
+    /// Whether it comes from a response that omits its headers, its query or its body. It cannot be registered.
+    pub fn is_redacted(&self) -> bool {
+        self.is_redacted
+    }
+
+    /// Sets [`Self::is_redacted`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_redacted(self, is_redacted: bool) -> Self {
+        Self { is_redacted, ..self }
     }
 }
 
@@ -197,6 +215,11 @@ impl ProbeHeaders {
     /// Iterates over the headers in order.
     pub fn iter(&self) -> std::slice::Iter<'_, (HeaderName, HeaderValue)> {
         self.0.iter()
+    }
+
+    /// Whether there are no headers.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
     /// The value of the header `name`, which must be in lower case.

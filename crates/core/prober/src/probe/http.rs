@@ -11,7 +11,7 @@ use quorate_model::{Address, BodyText, CheckOptions, Endpoint, HttpProbe, Tls, V
 use url::{Position, Url};
 
 use super::{ProbeClient, ProbeFailure};
-use crate::BoxIo;
+use crate::{BoxIo, dial::Purpose};
 
 /// The part of the body that is searched.
 const BODY_LEN_MAX: usize = 64 << 10;
@@ -69,7 +69,9 @@ pub(super) async fn check(
         is_relative: true,
     };
     for _ in 0..=REDIRECTS_MAX {
-        let io = client.connect(&hop.endpoint, hop.tls.as_ref(), b"http/1.1").await?;
+        let io = client
+            .connect(&hop.endpoint, hop.tls.as_ref(), b"http/1.1", hop.purpose())
+            .await?;
         match hop.send(io).await? {
             Step::Done(verdict, output) => return Ok((verdict, output)),
             Step::Redirect(next) => hop = next,
@@ -81,6 +83,17 @@ pub(super) async fn check(
 }
 
 impl<'a> Hop<'a> {
+    fn purpose(&self) -> Purpose {
+        let parts = self.probe.parts();
+        let is_plain = ["GET", "HEAD"].contains(&self.method) && self.body.is_empty() && parts.headers.is_empty();
+        // Repeated checks with other expected texts would reveal the body of the response.
+        if is_plain && parts.body_contains.is_none() {
+            Purpose::HarmlessCheck
+        } else {
+            Purpose::AnyRequest
+        }
+    }
+
     async fn send(&self, io: BoxIo) -> Result<Step<'a>, ProbeFailure> {
         let request = self.request()?;
         let mut builder = http1::Builder::new();

@@ -1,6 +1,7 @@
 //! Requests of probes and the evaluation of responses, over in-memory connections with a scripted server.
 
 mod health;
+mod own_address;
 mod tls;
 
 use std::{

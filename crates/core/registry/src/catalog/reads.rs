@@ -52,26 +52,34 @@ impl Registry {
     }
 }
 
+/// Only callers that may register a service see the headers, queries and bodies of its checks.
+fn shows_secrets(grants: &Grants, key: &ServiceKey) -> bool {
+    grants.allows(&Permission::Service(ServiceAction::Register, key.clone()).into())
+}
+
 // === impl CallerRegistry ===
 
 impl CallerRegistry {
-    /// Returns one instance.
+    /// Returns one instance, and whether the caller may see the secrets of its checks.
     pub async fn get_instance(
         &self,
         key: &InstanceKey,
         consistency: Consistency,
         time_left: Duration,
-    ) -> Result<WithHeader<ResolvedInstance>, Error> {
-        let query = |state: &State, _: &Grants| {
+    ) -> Result<WithHeader<(ResolvedInstance, bool)>, Error> {
+        let query = |state: &State, grants: &Grants| {
             let instance = state.instance(key)?;
             let standing = state.effective_states(&key.service_key()).effective_state(&instance);
-            Some(ResolvedInstance { instance, standing })
+            Some((
+                ResolvedInstance { instance, standing },
+                shows_secrets(grants, &key.service_key()),
+            ))
         };
         let WithHeader { header, value } = self
             .read(read_service(&key.service_key()), consistency, time_left, query)
             .await?;
         let mut value = value.ok_or(Rejection::NotFound)?;
-        self.shared.fill_loads(slice::from_mut(&mut value));
+        self.shared.fill_loads(slice::from_mut(&mut value.0));
         Ok(WithHeader { header, value })
     }
 
@@ -163,14 +171,15 @@ impl CallerRegistry {
         .await
     }
 
-    /// Lists all instances of a service, including unavailable ones.
+    /// Lists all instances of a service, including unavailable ones. Also returns whether the caller may see the
+    /// secrets of their checks.
     pub async fn list_instances(
         &self,
         key: &ServiceKey,
         page: &PageRequest<InstanceId>,
         consistency: Consistency,
         time_left: Duration,
-    ) -> Result<WithHeader<InstancePage>, Error> {
+    ) -> Result<WithHeader<(InstancePage, bool)>, Error> {
         let size_max = self.shared.limits.page_size_max;
         let all_instances = Filter {
             include: Include::All,
@@ -180,7 +189,8 @@ impl CallerRegistry {
             if page.after.is_none() {
                 self.count_lookup(key, None);
             }
-            self.instances(state, grants, key, &all_instances, page, size_max)
+            let page = self.instances(state, grants, key, &all_instances, page, size_max);
+            (page, shows_secrets(grants, key))
         })
         .await
     }

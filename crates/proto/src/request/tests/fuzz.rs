@@ -226,7 +226,8 @@ fn damaged_override_and_settings_requests_do_not_panic() {
 
 #[test]
 fn damaged_instances_do_not_panic() {
-    let encode = |found: quorate_model::ResolvedInstance| pb::Instance::from(&found).encode_to_vec();
+    let encode =
+        |found: quorate_model::ResolvedInstance| crate::convert::instance_to_wire(&found, true).encode_to_vec();
     let decode = |bytes: &[u8]| quorate_model::ResolvedInstance::try_from(pb::Instance::decode(bytes).ok()?).ok();
     Fuzz::new("Instance", strategies::resolved_instance().prop_map(encode)).round_trips(decode, encode);
 }

@@ -162,11 +162,12 @@ impl ProbeFields {
             };
             Some((url, url.authority()?, default))
         });
+        // The message does not quote the URL, which may contain a secret.
         let (url, authority, default) =
-            parts.ok_or_else(|| invalid(&format!("{:?} is not a URL, such as http://host:80/health", self.http)))?;
+            parts.ok_or_else(|| invalid("HTTP is not a URL, such as http://host:80/health"))?;
         if authority.as_str().contains('@') {
             return Err(invalid(
-                "the URL contains credentials, which every reader of the service could see",
+                "the URL contains credentials; put them into an Authorization header",
             ));
         }
         let mut headers = Vec::new();

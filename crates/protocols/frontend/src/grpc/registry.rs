@@ -8,6 +8,7 @@ use std::{num::NonZeroUsize, time::Duration};
 
 use quorate_model::{InstanceKey, LeaseId, PageRequest, WatchScope};
 use quorate_proto::{
+    convert::instance_to_wire,
     registry::{self as pb, registry_server},
     request::{
         AtomicWrites, Conditional as _, Deregister, FindInstances, GetInstance, Keyed, ListInstances, ListNamespaces,
@@ -289,9 +290,10 @@ impl registry_server::Registry for RegistryService {
         let GetInstance { key, consistency } = message.try_into()?;
         let call = registry.get_instance(&key, consistency, time_left);
         let result = call.await.map_err(status)?;
+        let (instance, shows_secrets) = result.value;
         Ok(Response::new(pb::GetInstanceResponse {
             header: Some(response::header(result.header)),
-            instance: Some((&result.value).into()),
+            instance: Some(instance_to_wire(&instance, shows_secrets)),
         }))
     }
 
@@ -374,11 +376,12 @@ impl registry_server::Registry for RegistryService {
         } = message.try_into()?;
         let call = registry.list_instances(&service, &page, consistency, time_left);
         let result = call.await.map_err(status)?;
-        let (instances, last_id) = response::page(&result.value.instances, self.limits.page_len_max);
-        let next = last_id.or(result.value.next);
+        let (page, shows_secrets) = result.value;
+        let (instances, last_id) = response::page_showing(&page.instances, self.limits.page_len_max, shows_secrets);
+        let next = last_id.or(page.next);
         Ok(Response::new(pb::ListInstancesResponse {
             header: Some(response::header(result.header)),
-            service_known: result.value.service_known,
+            service_known: page.service_known,
             instances,
             next_page_token: next.map(String::from).unwrap_or_default(),
         }))

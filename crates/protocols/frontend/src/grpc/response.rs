@@ -83,7 +83,16 @@ pub(super) fn count(count: usize) -> u32 {
 /// As many of `instances` as fit in a message of `len_max` bytes, but at least one. Also returns the id of the last
 /// one, if more follow.
 pub(super) fn page(instances: &[ResolvedInstance], len_max: usize) -> (Vec<pb::Instance>, Option<InstanceId>) {
-    let page = entries_within(instances, len_max);
+    page_showing(instances, len_max, false)
+}
+
+/// The same, with the secrets of checks if `shows_secrets` is set.
+pub(super) fn page_showing(
+    instances: &[ResolvedInstance],
+    len_max: usize,
+    shows_secrets: bool,
+) -> (Vec<pb::Instance>, Option<InstanceId>) {
+    let page = entries_within(instances, len_max, |it| convert::instance_to_wire(it, shows_secrets));
     let last = last_of_part(instances, page.len());
     (page, last.map(|last| last.key().id.clone()))
 }
@@ -93,7 +102,7 @@ pub(super) fn explained_page(
     instances: &[ExplainedInstance],
     len_max: usize,
 ) -> (Vec<pb::ExplainedInstance>, Option<InstanceId>) {
-    let page = entries_within(instances, len_max);
+    let page = entries_within(instances, len_max, pb::ExplainedInstance::from);
     let last = last_of_part(instances, page.len());
     (page, last.map(|last| last.instance.key().id.clone()))
 }
@@ -104,14 +113,11 @@ fn last_of_part<T>(entries: &[T], len: usize) -> Option<&T> {
 }
 
 /// The messages of as many entries as fit in a response of `len_max` bytes, but at least one.
-fn entries_within<'a, T, M>(entries: &'a [T], len_max: usize) -> Vec<M>
-where
-    M: From<&'a T> + prost::Message,
-{
+fn entries_within<'a, T, M: prost::Message>(entries: &'a [T], len_max: usize, to_wire: impl Fn(&'a T) -> M) -> Vec<M> {
     let mut remaining_len = len_max.saturating_sub(HEADROOM_LEN);
     let mut messages = Vec::with_capacity(entries.len());
     for entry in entries {
-        let message = M::from(entry);
+        let message = to_wire(entry);
         let len = len_in_list(&message);
         if len > remaining_len && !messages.is_empty() {
             break;

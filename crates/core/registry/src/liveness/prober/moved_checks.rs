@@ -76,7 +76,8 @@ impl MovedChecks {
                 instance = %key,
                 %check,
                 %substitute,
-                "cannot reach an instance that another member reaches: check the firewall, the routes and the resolver"
+                "cannot reach an instance that another member reaches: check the firewall, the routes and the resolver, \
+                 or probe_allow if it runs on this host"
             );
         }
     }
