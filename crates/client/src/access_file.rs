@@ -47,9 +47,16 @@ impl AccessFile {
         })
     }
 
-    pub(crate) fn token(&self) -> Result<String, String> {
+    /// The token for a client that was built with or without TLS.
+    pub(crate) fn token(&self, has_tls: bool) -> Result<String, String> {
         match self {
-            Self::Credentials(path) => CredentialsFile::read_or_explain(path).map(|file| file.token),
+            Self::Credentials(path) => {
+                let file = CredentialsFile::read_or_explain(path)?;
+                if file.uses_tls() && !has_tls {
+                    return Err(format!("{} has turned on TLS: restart the program", display_path(path)));
+                }
+                Ok(file.token)
+            }
             Self::Secret(path) => read_secrets(path).map(|secrets| secrets.admin_token()),
         }
     }

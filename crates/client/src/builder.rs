@@ -312,7 +312,8 @@ impl Builder {
         if uses_tls {
             self.tls.get_or_insert_default().access_file = Some(file.clone());
         }
-        self.token.get_or_insert(TokenSource::Access(file));
+        let has_tls = self.tls.is_some();
+        self.token.get_or_insert(TokenSource::Access { file, has_tls });
         Ok(endpoints_file)
     }
 }

@@ -40,7 +40,7 @@ pub(crate) enum TokenSource {
     /// A file with the token.
     File(PathBuf),
     /// A file with credentials, or with the cluster secret.
-    Access(AccessFile),
+    Access { file: AccessFile, has_tls: bool },
 }
 
 /// The token and the id of a client, as header values.
@@ -88,7 +88,7 @@ impl TokenSource {
                     read_text(path).map_err(|error| format!("cannot read the token file {}: {error}", shown()))?;
                 parse_token(&text).map_err(|problem| format!("the token in {} is invalid: {problem}", shown()))
             }
-            Self::Access(file) => Ok(parse_token(&file.token()?)?),
+            Self::Access { file, has_tls } => Ok(parse_token(&file.token(*has_tls)?)?),
         }
     }
 }
@@ -99,7 +99,7 @@ impl fmt::Debug for TokenSource {
         match self {
             Self::Text(_) => f.write_str("Text(…)"),
             Self::File(path) => f.debug_tuple("File").field(&display_path(path)).finish(),
-            Self::Access(file) => file.fmt(f),
+            Self::Access { file, .. } => file.fmt(f),
         }
     }
 }
@@ -261,6 +261,26 @@ mod tests {
         file.close().unwrap();
         tokio::time::advance(READ_INTERVAL).await;
         assert_eq!(header_text(&credentials), format!("Bearer {}", token("c")));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn token_for_tls_is_not_sent_by_a_client_without_it() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let write = |endpoint: &str, sign: &str| {
+            let contents = serde_json::json!({"endpoints": [endpoint], "token": sign.repeat(LEN_MIN)});
+            fs::write(file.path(), contents.to_string()).unwrap();
+        };
+        write("node-1", "a");
+        let source = TokenSource::Access {
+            file: AccessFile::Credentials(file.path().to_owned()),
+            has_tls: false,
+        };
+        let credentials = Credentials::new(Some(source)).unwrap();
+        for (endpoint, sign) in [("node-1", "b"), ("https://node-1", "c")] {
+            write(endpoint, sign);
+            tokio::time::advance(READ_INTERVAL).await;
+            assert_eq!(header_text(&credentials), format!("Bearer {}", "b".repeat(LEN_MIN)));
+        }
     }
 
     #[test]
