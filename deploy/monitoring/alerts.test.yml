@@ -393,6 +393,27 @@ tests:
           - labels: '{alertname="QuorateXdsResponsesRejected", job="quorate-a"}'
             value: 1
 
+  - name: a token in use has one alert for all members, until it is revoked
+    interval: 1m
+    input_series:
+      - series: quorate_token_expiry_seconds{job="quorate", instance="1", token_id="5b1c09e2f7aa"}
+        values: 3600-60x6 stale
+      - series: quorate_token_expiry_seconds{job="quorate", instance="2", token_id="5b1c09e2f7aa"}
+        values: 3600-60x6 stale
+      - series: quorate_problems{job="quorate", instance="1", kind="token-expires", member_id=""}
+        values: 1x6 stale
+      - series: quorate_ready{job="quorate", instance="1"}
+        values: 1x8
+    promql_expr_test:
+      - expr: count by (alertname, token_id) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - labels: '{alertname="QuorateTokenExpires", token_id="5b1c09e2f7aa"}'
+            value: 1
+      - expr: ALERTS
+        eval_time: 8m
+        exp_samples: []
+
   - name: the token of one port expires within a week, and that of another is invalid
     interval: 1m
     input_series:

@@ -55,7 +55,7 @@ groups:
       - alert: QuorateMemberProblem
         expr: |
           max by (job, kind, member_id) (
-            quorate_problems{kind!~"no-quorum|no-leader|commit-stalled|read-only|not-ready|audit-failing|certificate-.*"}
+            quorate_problems{kind!~"no-quorum|no-leader|commit-stalled|read-only|not-ready|audit-failing|certificate-expires|certificate-not-loaded|token-expires"}
               and on (job, instance) quorate_ready == 1
           ) > 0
         for: 2m
@@ -375,6 +375,17 @@ groups:
 
   - name: quorate-tokens
     rules:
+      # A token counts as in use for 15 minutes, so `for` has to be shorter.
+      - alert: QuorateTokenExpires
+        expr: min by (job, token_id) (quorate_token_expiry_seconds) < 7 * 86400
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The token {{ $labels.token_id }} of {{ $labels.job }} is in use, and expires soon
+          description: It expires in {{ $value | humanizeDuration }}. Its programs are refused after that, and their instances lapse.
+          runbook: docs/troubleshooting.md#a-token-expires
+
       - alert: QuorateTokenFileExpires
         expr: quorate_token_file_expiry_seconds < 7 * 86400
         for: 10m

@@ -118,6 +118,13 @@ export async function roles_and_tokens_are_created_changed_and_removed({ start, 
   await tab.click("Delete shop");
   await tab.confirm("Delete");
   await tab.seesRows("Roles", ["admin", "limited"]);
+  await tab.sees("not since");
+  const own = cluster.token.split("_")[1];
+  tab.expected = /status of 412/;
+  await tab.click(`Revoke ${own}`);
+  await tab.click("Revoke");
+  await tab.sees("the last way to administer the cluster", "Lock the administrators out");
+  await tab.click("Cancel");
   await tab.click("Sign out");
   await tab.sees("This cluster requires a token");
 }

@@ -122,6 +122,10 @@ impl ConnectionSecurity for MemberTls {
         self.peer.status(&*self.clock)
     }
 
+    fn client_certificate_lacks(&self, address: &MemberAddress) -> bool {
+        self.client.lacks_name(&address.host().to_string())
+    }
+
     fn uses_plain_text(&self, peer: &MemberAddress) -> bool {
         self.peer.mode() == TlsMode::Off || self.plain_text.contains(peer)
     }

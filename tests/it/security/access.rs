@@ -13,3 +13,4 @@ mod quotas;
 mod revoked;
 mod rights;
 pub(crate) mod setup;
+mod tokens;

@@ -253,7 +253,7 @@ async fn writes_items_of_batches_and_refusals_are_recorded() {
     };
     let role = access::SetRoleRequest {
         role: Some(role),
-        condition: None,
+        ..access::SetRoleRequest::default()
     };
     admin.set_role(with_token(ADMIN_TOKEN, role)).await.unwrap();
     let token = access::CreateTokenRequest {

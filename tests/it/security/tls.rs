@@ -160,6 +160,25 @@ async fn cluster_with_required_tls_works_and_refuses_members_without_a_valid_cer
 }
 
 #[tokio::test]
+async fn member_is_degraded_while_its_certificate_lacks_its_address() {
+    let mut tls = TlsCluster::new();
+    tls.mode = "optional";
+    tls.bootstrap();
+    tls.wait_ready().await;
+    let member = tls.cluster.member(1);
+    let ip = member.addresses().client.ip().to_string();
+    for (name, expected) in [("other.example.com", &["certificate-lacks-address"][..]), (&ip, &[])] {
+        (tls.clients.server(&[name])).write(&tls.cluster.files().join("tls-1"), "server");
+        eventually(READY_WITHIN, "the status follows the certificate", async || {
+            let problems = member.client().status_report().await.unwrap().value.problems;
+            let kinds = problems.iter().map(|problem| problem.kind.as_str());
+            ensure(kinds.eq(expected.iter().copied()), format!("{problems:?}"))
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
 async fn changed_certificate_is_used_without_a_restart() {
     let mut tls = TlsCluster::new();
     tls.bootstrap();

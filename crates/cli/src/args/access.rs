@@ -23,7 +23,7 @@ pub(crate) enum TokenVerb {
     /// It cannot be shown again. Only the token is printed on stdout, so that it can be redirected to a file. Run
     /// `umask 077` before, or use `--out`: otherwise, other users may be able to read the file.
     Create(TokenCreateArgs),
-    /// List the tokens without their secrets.
+    /// List the tokens with their last use, and without their secrets.
     List,
     /// Revoke a token. Members refuse it as soon as they have applied this, and end its streams.
     ///
@@ -80,6 +80,9 @@ pub(crate) struct TokenRevokeArgs {
     /// The id of the token: its second part, see `quorate token list`.
     // A text, because the parser repeats invalid values in its error: this one may be a whole token.
     id: String,
+    /// Revoke it even if it is the last way to administer the cluster.
+    #[arg(long)]
+    pub(crate) force: bool,
     /// Wait until every member refuses the token.
     ///
     /// If some members do not respond in time, they are listed, and the command exits with 4.
@@ -128,6 +131,9 @@ pub(crate) struct RoleSetArgs {
     /// The rules, each as one argument, such as "read default/*".
     #[arg(required = true, value_name = "RULE")]
     rules: Vec<AnyRule>,
+    /// Set the role even if that removes the last way to administer the cluster.
+    #[arg(long)]
+    pub(crate) force: bool,
     /// Fail if a rule for keys is given. Version 0.3.0 needs this flag to remove the last one.
     #[arg(long)]
     no_key_rules: bool,

@@ -71,8 +71,8 @@ pub(crate) enum TlsPurpose {
 pub(crate) struct TlsServerArgs {
     /// The host names and IP addresses at which clients connect to the members.
     ///
-    /// A port or `https://` is ignored. `localhost`, 127.0.0.1 and `::1` are always included. With `--renew`, the
-    /// default is the names of the existing certificate.
+    /// A port or `https://` is ignored. `localhost`, 127.0.0.1 and `::1` are always included. With `--renew`, they
+    /// are added to the names of the existing certificate. To drop a name, delete its two files first.
     #[arg(value_name = "HOST", value_delimiter = ',')]
     pub(crate) hosts: Vec<HostName>,
 }

@@ -46,6 +46,8 @@ impl Certificates {
         let (server, peer) = (Purpose::Server(vec![host]), Purpose::Peer);
         for purpose in [&server, &peer] {
             if is_new || !is_valid(&purpose.files(&directory), now) {
+                // The file may be damaged, and has no names to keep.
+                let _ = std::fs::remove_file(purpose.files(&directory).certificate);
                 tls::issue(&directory, purpose, Existing::Replace, VALIDITY, now)?;
             }
         }

@@ -1,5 +1,7 @@
 //! Access control: its state, roles and tokens.
 
+use std::time::Duration;
+
 use quorate_client::{
     AccessStatus, ClusterResponse, EnforcementSet, Header, PeerSecurity, RefusedCaller, RefusedCallers, RoleDeleted,
     SetEnforcement, TokenCreated, TokenRevoked, TokenState, TokenStored, model::Role,
@@ -149,6 +151,10 @@ struct TokenView {
     created_at_ms: u64,
     expires_at_ms: Option<u64>,
     expired: bool,
+    last_used_at_ms: Option<u64>,
+    observed_since_ms: Option<u64>,
+    #[serde(skip)]
+    last_use: String,
 }
 
 /// The output of `token revoke`.
@@ -178,6 +184,7 @@ const TOKEN_COLUMNS: &[Column<TokenView>] = &[
     Column::new("TOKEN", |token| token.id.clone()),
     Column::new("ROLES", |token| comma_separated(token.roles.iter().cloned())),
     Column::new("EXPIRES", TokenView::expiry),
+    Column::new("LAST USE", |token| token.last_use.clone()),
     Column::wide("CREATED", |token| time_text(token.created_at_ms)),
     Column::new("DESCRIPTION", |token| or_dash(&token.description)),
 ];
@@ -459,12 +466,28 @@ impl View for TokenStoredView {
 
 // === impl TokensView ===
 
-impl From<&ClusterResponse<Vec<TokenState>>> for TokensView {
-    fn from(response: &ClusterResponse<Vec<TokenState>>) -> Self {
+impl TokensView {
+    /// `now` is the time since the Unix epoch.
+    pub(crate) fn new(response: &ClusterResponse<Vec<TokenState>>, now: Duration) -> Self {
+        let tokens = response.value.iter().map(|token| TokenView {
+            last_use: last_use(token, milliseconds(now)),
+            ..token.into()
+        });
         Self {
             header: (&response.header).into(),
-            tokens: response.value.iter().map(TokenView::from).collect(),
+            tokens: tokens.collect(),
         }
+    }
+}
+
+/// Without `observed_since_ms`, a member has not reported its uses.
+fn last_use(token: &TokenState, now_ms: u64) -> String {
+    let age = |at_ms| duration_text(now_ms.saturating_sub(at_ms));
+    match (token.last_used_at_ms, token.observed_since_ms) {
+        (Some(used_ms), Some(_)) => format!("{} ago", age(used_ms)),
+        (Some(used_ms), None) => format!("{} ago or later", age(used_ms)),
+        (None, Some(since_ms)) => format!("none in {}", age(since_ms)),
+        (None, None) => "unknown".to_owned(),
     }
 }
 
@@ -494,6 +517,9 @@ impl From<&TokenState> for TokenView {
             created_at_ms: token.created_at_ms,
             expires_at_ms: token.expires_at_ms,
             expired: token.expired,
+            last_used_at_ms: token.last_used_at_ms,
+            observed_since_ms: token.observed_since_ms,
+            last_use: String::new(),
         }
     }
 }

@@ -23,7 +23,7 @@ const NAMES_MAX: usize = 200;
 pub(crate) enum Purpose {
     /// Connections between members, for both sides.
     Peer,
-    /// The client listeners of members with these names. Without names, those of the existing certificate are used.
+    /// The client listeners of members with these names, and with those of the existing certificate.
     Server(Vec<HostName>),
     /// A client that authenticates itself.
     Client(ClientName),
@@ -94,8 +94,8 @@ impl Purpose {
         let given = match self {
             Self::Peer => return Ok(vec![PEER_NAME.to_owned()]),
             Self::Client(_) => return Ok(Vec::new()),
-            Self::Server(hosts) if hosts.is_empty() => existing_names(&files.certificate)?,
-            Self::Server(hosts) => hosts.clone(),
+            Self::Server(hosts) if !hosts.is_empty() && !files.certificate.exists() => hosts.clone(),
+            Self::Server(hosts) => [existing_names(&files.certificate)?, hosts.clone()].concat(),
         };
         let mut names: Vec<String> = Vec::new();
         let given = given.iter().map(ToString::to_string);

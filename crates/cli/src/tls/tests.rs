@@ -195,7 +195,10 @@ fn renewed_certificate_keeps_its_names_unless_others_are_given() {
     let renew = |hosts| issue(directory.path(), &server(hosts), Existing::Replace, YEAR, now()).unwrap();
     let second = renew(&[]);
     assert_eq!(second.names, first.names);
-    assert_eq!(renew(&["node-2"]).names, ["node-2", "localhost", "127.0.0.1", "::1"]);
+    assert_eq!(
+        renew(&["node-2"]).names,
+        [first.names, vec!["node-2".to_owned()]].concat()
+    );
 }
 
 /// Checks that a command fails with this reason, and changes no file.

@@ -31,7 +31,7 @@ pub(super) async fn token(context: &Context, args: &TokenArgs) -> Result<(), Fai
         },
         TokenVerb::List => {
             let response = context.send(context.client.list_tokens()).await?;
-            context.print(&TokensView::from(&response))
+            context.print(&TokensView::new(&response, crate::tls::now()))
         }
         TokenVerb::Revoke(args) => revoke_token(context, args).await,
         TokenVerb::EndSessions(args) => super::lease::end_sessions(context, &args.id, args.all_leases).await,
@@ -71,7 +71,8 @@ async fn store_token(context: &Context, args: &TokenCreateArgs, file: &Path) -> 
 
 async fn revoke_token(context: &Context, args: &TokenRevokeArgs) -> Result<(), Failure> {
     let id = args.id()?;
-    let response = context.send(context.client.revoke_token_with_report(id)).await?;
+    let revoking = context.client.revoke_token_with_force(id, args.force);
+    let response = context.send(revoking).await?;
     let sessions = response.value.sessions;
     let response = ClusterResponse {
         header: response.header,
@@ -107,7 +108,8 @@ pub(super) async fn role(context: &Context, args: &RoleArgs) -> Result<(), Failu
             if role.sets_key_rules() || role.sets_mirror_rules() {
                 require_atomic_level(context).await?;
             }
-            let ClusterResponse { header, value } = context.send(Box::pin(context.client.replace_role(role))).await?;
+            let replacing = Box::pin(context.client.replace_role_with_force(role, args.force));
+            let ClusterResponse { header, value } = context.send(replacing).await?;
             context.print(&RoleSetView::new(&header, value.changed, value.removed_rules))
         }
         RoleVerb::List => {

@@ -125,6 +125,11 @@ pub struct TokenState {
     pub expires_at_ms: Option<u64>,
     /// Whether it has expired, by the clock of the member that responded.
     pub expired: bool,
+    /// Its last use at any member, in wall-clock milliseconds since the Unix epoch, if the members know one. Only lists
+    /// have it.
+    pub last_used_at_ms: Option<u64>,
+    /// The time since which every use is known. Only lists have it, and only if all members have reported their uses.
+    pub observed_since_ms: Option<u64>,
 }
 
 /// A new token.
@@ -321,6 +326,8 @@ impl TryFrom<pb::Token> for TokenState {
             created_at_ms: message.created_at_ms,
             expires_at_ms: message.expires_at_ms,
             expired: message.expired,
+            last_used_at_ms: message.last_used_at_ms,
+            observed_since_ms: message.observed_since_ms,
         })
     }
 }

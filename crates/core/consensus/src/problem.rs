@@ -50,6 +50,10 @@ pub enum ProblemKind {
     CertificateExpires,
     /// This member cannot use a changed certificate.
     CertificateNotLoaded,
+    /// The certificate of this member is not valid for the address that it advertises to clients.
+    CertificateLacksAddress,
+    /// A token that is in use expires soon, or has just expired.
+    TokenExpires,
 }
 
 // === impl ProblemKind ===
@@ -77,6 +81,8 @@ impl ProblemKind {
             Self::AuditFailing => "audit-failing",
             Self::CertificateExpires => "certificate-expires",
             Self::CertificateNotLoaded => "certificate-not-loaded",
+            Self::CertificateLacksAddress => "certificate-lacks-address",
+            Self::TokenExpires => "token-expires",
         }
     }
 }

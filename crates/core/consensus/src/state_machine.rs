@@ -8,7 +8,7 @@ use openraft::{
     EntryPayload, OptionalSend,
     storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine},
 };
-use quorate_model::{Epoch, FeatureLevel, LogIndex, Revision};
+use quorate_model::{Epoch, FeatureLevel, LogIndex, Revision, Token};
 use quorate_state::{
     EntryPosition, Outcome, State,
     applied_entry::{AppliedEntry, EntryObserver, LeaderChange, MembersChange},
@@ -144,6 +144,7 @@ impl StateMachine {
             let problem = format!("entry {at} cannot be applied: the next entry is {next}");
             return Err(io::Error::new(io::ErrorKind::InvalidData, problem));
         }
+        let expired_tokens = self.state.tokens_expiring_until(entry.payload.wall_ms);
         let stepped_from_ms = self.state.move_wall_time(entry.payload.wall_ms);
         if let Some(from_ms) = stepped_from_ms {
             let to_ms = entry.payload.wall_ms;
@@ -153,11 +154,11 @@ impl StateMachine {
                 "the time of the log steps back: the clock of a leader was wrong"
             );
         }
-        self.observe_cluster_change(&entry, stepped_from_ms);
+        self.observe_cluster_change(&entry, stepped_from_ms, &expired_tokens);
         let started = Instant::now();
         let outcome = match entry.payload.content {
             EntryPayload::Normal(command) => {
-                Some(self.apply_command(at, &entry.log_id.leader_id, &command, stepped_from_ms)?)
+                Some(self.apply_command(at, &entry.log_id.leader_id, &command, stepped_from_ms, expired_tokens)?)
             }
             EntryPayload::Blank => {
                 self.state.advance(at);
@@ -186,7 +187,7 @@ impl StateMachine {
     }
 
     /// Describes the next entry to the observer, unless it has a command.
-    fn observe_cluster_change(&self, entry: &Entry, stepped_from_ms: Option<u64>) {
+    fn observe_cluster_change(&self, entry: &Entry, stepped_from_ms: Option<u64>, expired_tokens: &[Arc<Token>]) {
         let next = match &entry.payload.content {
             EntryPayload::Normal(_) => return,
             EntryPayload::Blank => None,
@@ -215,6 +216,7 @@ impl StateMachine {
             revision,
             wall_ms: self.state.wall_ms(),
             stepped_from_ms,
+            expired_tokens: expired_tokens.to_vec(),
             follows_restore: entry.log_id.index == 1 && revision.get() > 1,
             author: cause.author,
             token: cause.author.token(&self.state),
@@ -230,6 +232,7 @@ impl StateMachine {
         leader_id: &LeaderId,
         command: &EncodedCommand,
         stepped_from_ms: Option<u64>,
+        expired_tokens: Vec<Arc<Token>>,
     ) -> io::Result<Outcome> {
         let position = EntryPosition {
             index: at,
@@ -246,6 +249,7 @@ impl StateMachine {
                     let changes = entry.changes.clone();
                     observer.applied(AppliedEntry {
                         stepped_from_ms,
+                        expired_tokens,
                         ..entry
                     });
                     (outcome, changes, keys)

@@ -21,10 +21,13 @@ mod caller_key;
 mod grants;
 mod judge;
 mod load_reporter;
+mod lockout;
 mod needs;
 mod policy;
 mod refused_callers;
 pub(crate) mod requests;
+pub(crate) mod token_expiry;
+mod token_uses;
 
 pub use aliases::{ALIASES_KEY, ALIASES_MAX, aliases};
 pub use audit::{AuditEvent, AuditLog, AuditRecord, AuditStatus};
@@ -40,3 +43,4 @@ pub(crate) use judge::{Judge, Refusal};
 pub(crate) use load_reporter::LoadReporter;
 pub(crate) use needs::{Needs, target_of, target_of_mutation};
 pub(crate) use refused_callers::RefusedCallers;
+pub(crate) use token_uses::{OpenCall, TokenUses};

@@ -50,7 +50,8 @@ mod watches;
 pub use access::{
     ALIASES_KEY, ALIASES_MAX, AccessPolicy, AdminToken, AuditEvent, AuditLog, AuditRecord, AuditStatus, Caller,
     CallerKey, CallerLabel, Credential, InvalidAdminToken, RefusedCaller, RefusedCallerList, RequestSource, aliases,
-    authorization::CallerRegistry, requests::AccessStatus,
+    authorization::CallerRegistry,
+    requests::{AccessStatus, ListedToken},
 };
 pub use batch::{BatchOutcomes, Done};
 pub use catalog::{

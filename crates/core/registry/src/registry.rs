@@ -15,7 +15,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use crate::{
     AccessPolicy, AdminToken, AuditLog, CallerLimit, ConnectionSecurity, Error, LimitReports, Limits, ProbeConfig,
     ProcessUsage, Shares, TaskPolicy, Tasks,
-    access::{Audit, RefusedCallers},
+    access::{Audit, RefusedCallers, TokenUses, token_expiry},
     admission::Gate,
     catalog::{address_index::AddressIndex, pick_state::PickState},
     deadline::Deadline,
@@ -117,6 +117,7 @@ pub(crate) struct Shared {
     pub(crate) access_policy: AccessPolicy,
     pub(crate) audit: Audit,
     pub(crate) refused_callers: RefusedCallers,
+    pub(crate) token_uses: Arc<TokenUses>,
     /// The callers that have reached their share of a limit.
     pub(crate) limit_reports: Arc<LimitReports>,
     pub(crate) watch_streams: Arc<Shares>,
@@ -148,12 +149,8 @@ impl Registry {
             limits,
             seed,
             tasks,
-            probing,
             urgent_tasks,
-            audit,
-            secrets,
             limit_reports,
-            timeline,
             ..
         } = parts;
         // Requests of clients are batched on the runtime that serves them: the busier it is, the larger the batches.
@@ -167,10 +164,11 @@ impl Registry {
         start_leader_failover(consensus.clone(), &urgent_tasks);
         tasks.spawn("hub", TaskPolicy::Essential, consensus.hub().clone().run());
         expiry::start(consensus.identity().member_id, consensus.clone(), &tasks);
+        token_expiry::start(&consensus, &clock, &tasks);
         let prober_parts = prober::Parts {
             consensus: consensus.clone(),
             reader: reader.clone(),
-            probing,
+            probing: parts.probing,
             clock: Arc::clone(&clock),
             // Not the seed of the picks.
             seed: seed.rotate_left(u64::BITS / 2),
@@ -182,7 +180,7 @@ impl Registry {
             lookups: Lookups::new(Arc::clone(&clock)),
             caller_lists: CallerListPermits::default(),
             timeline_scans: Arc::new(crate::FairQueue::with_reserve(crate::timeline::SCANS_MAX)),
-            timeline: crate::timeline::start(timeline, &consensus, &tasks),
+            timeline: crate::timeline::start(parts.timeline, &consensus, &tasks),
             watch_streams: new_limit(CallerLimit::WatchStreams, consensus.hub().sessions_max()),
             renewals: new_limit(CallerLimit::Renewals, RENEWALS_MAX),
             watch_topics: TopicShares::new(new_limit(CallerLimit::WatchTopics, consensus.hub().topics_max())),
@@ -194,9 +192,10 @@ impl Registry {
             admin_token: parts.admin_token,
             secret_token: parts.secret_token,
             access_policy: parts.access_policy,
-            audit: Audit::new(consensus.identity().member_id, audit, consensus.counters()),
+            audit: Audit::new(consensus.identity().member_id, parts.audit, consensus.counters()),
             refused_callers: RefusedCallers::default(),
-            secrets: Mutex::new(secrets),
+            token_uses: TokenUses::start(&consensus, &clock, &tasks),
+            secrets: Mutex::new(parts.secrets),
             guard_counts: Mutex::default(),
             had_state_at_start,
             security: parts.security,

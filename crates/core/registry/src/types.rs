@@ -6,7 +6,7 @@ use quorate_consensus::{Measurements, Member, Role, SilentMember};
 use quorate_model::{
     AnyOverrideTarget, ClusterId, Epoch, ExplainedInstance, Generation, InstanceId, InstanceKey, LeaseId, LeaseTtl,
     LogIndex, LogTime, MemberAddress, MemberId, MinAvailable, NamespaceName, Override, RemoveAfter, Renewal,
-    ResolvedInstance, Revision, ServiceName, ServiceSettings, StateHash, Term,
+    ResolvedInstance, Revision, ServiceName, ServiceSettings, StateHash, Term, TokenId,
 };
 use quorate_state::{Effect, LeaseRecord, RaisedGuard, RegistrationChange};
 use quorate_watch::HubStatus;
@@ -140,6 +140,8 @@ pub struct MemberMetrics {
     pub namespaces: BTreeMap<NamespaceName, NamespaceCounts>,
     /// The copies of each origin.
     pub origins: Vec<crate::OriginStatus>,
+    /// The tokens in use that expire soon, with their remaining time.
+    pub expiring_tokens: Vec<(TokenId, Duration)>,
     /// The size of the key store.
     pub keys: quorate_state::KeyCounts,
     /// The sessions of the Consul API.
@@ -202,7 +204,7 @@ pub struct LeaseView {
     /// The replicated record of the lease.
     pub record: LeaseRecord,
     /// The token that created it, if that is the caller, or the caller may read the cluster.
-    pub token: Option<quorate_model::TokenId>,
+    pub token: Option<TokenId>,
     /// The instances of the lease. A list contains only the first ones.
     pub instances: Vec<InstanceKey>,
     /// The renewal times that this member has received; absent if it has none.

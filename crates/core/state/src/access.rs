@@ -42,6 +42,8 @@ pub struct Access {
     tokens: OrdMap<TokenId, Arc<Token>>,
     /// An index of `tokens`. Tokens that are not imported can share a hash.
     hashes: OrdSet<([u8; 32], TokenId)>,
+    /// An index of the `tokens` that expire, by that time.
+    expiries: OrdSet<(u64, TokenId)>,
     backup_tokens: OrdSet<TokenId>,
 }
 
@@ -186,6 +188,16 @@ impl Access {
         self.tokens.range((start, Bound::Unbounded)).map(|(_, token)| token)
     }
 
+    /// The tokens that expire after `after_ms` and not after `until_ms`, with that time and in its order.
+    pub fn tokens_expiring(&self, after_ms: u64, until_ms: u64) -> impl Iterator<Item = (u64, &Arc<Token>)> {
+        let start = (after_ms.saturating_add(1), TokenId::from_random(0));
+        let expiries = self
+            .expiries
+            .range(start..)
+            .take_while(move |(at_ms, _)| *at_ms <= until_ms);
+        expiries.filter_map(|(at_ms, id)| Some((*at_ms, self.token(*id)?)))
+    }
+
     /// The tokens that could save snapshots before the cluster had keys. They need no rule for the keys in a snapshot.
     pub fn backup_tokens(&self) -> &OrdSet<TokenId> {
         &self.backup_tokens
@@ -254,6 +266,7 @@ impl Access {
     pub(crate) fn put_token(&mut self, token: Arc<Token>) -> Option<Arc<Token>> {
         let previous = self.remove_token(token.id);
         self.hashes.insert((*token.hash.get(), token.id));
+        self.expiries.extend(token.expires_at_ms.map(|at_ms| (at_ms, token.id)));
         self.tokens.insert(token.id, token);
         previous
     }
@@ -269,6 +282,9 @@ impl Access {
     pub(crate) fn remove_token(&mut self, id: TokenId) -> Option<Arc<Token>> {
         let token = self.tokens.remove(&id)?;
         self.hashes.remove(&(*token.hash.get(), id));
+        if let Some(at_ms) = token.expires_at_ms {
+            self.expiries.remove(&(at_ms, id));
+        }
         Some(token)
     }
 }

@@ -44,6 +44,8 @@ pub struct AppliedEntry {
     pub wall_ms: Option<u64>,
     /// The time before the entry, if the entry has set the time back.
     pub stepped_from_ms: Option<u64>,
+    /// The tokens that have expired since the time of the previous entry.
+    pub expired_tokens: Vec<Arc<Token>>,
     /// Whether it is the first entry after a restore.
     pub follows_restore: bool,
     /// The caller that has requested the command, the transfer of leadership or the change of members.

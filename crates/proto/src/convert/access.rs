@@ -30,6 +30,8 @@ pub fn token_to_wire(token: &Token, now_ms: u64) -> pb::Token {
         created_at_ms: token.created_at_ms,
         expires_at_ms: token.expires_at_ms,
         expired: token.has_expired(now_ms),
+        last_used_at_ms: None,
+        observed_since_ms: None,
     }
 }
 

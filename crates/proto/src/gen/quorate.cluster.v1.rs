@@ -3290,6 +3290,9 @@ pub struct SetRoleRequest {
     /// requested rules. Needs feature level 4. Members before version 0.4.0 ignore this field over gRPC.
     #[prost(message, optional, tag = "2")]
     pub condition: ::core::option::Option<RoleCondition>,
+    /// Sets the role even if that removes the last way to administer the cluster: see `RevokeTokenRequest.force`.
+    #[prost(bool, tag = "3")]
+    pub force: bool,
 }
 /// The state of a role that the caller has read.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3362,6 +3365,14 @@ pub struct Token {
     /// Whether it has expired, by the clock of the responding member.
     #[prost(bool, tag = "6")]
     pub expired: bool,
+    /// The last request or open stream with it at any member, in wall-clock milliseconds since the Unix epoch. Absent if
+    /// the members know none: they keep this in memory. Only `ListTokens` sets it.
+    #[prost(uint64, optional, tag = "7")]
+    pub last_used_at_ms: ::core::option::Option<u64>,
+    /// The time since which every use is known: its creation, or the latest start of a member. Absent if a member did not
+    /// report its uses, so that there may be a later one. Only `ListTokens` sets it.
+    #[prost(uint64, optional, tag = "8")]
+    pub observed_since_ms: ::core::option::Option<u64>,
 }
 /// See `Access.CreateToken`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3459,6 +3470,11 @@ pub struct RevokeTokenRequest {
     /// The public id of the token.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
+    /// Revokes it even if that removes the last way to administer the cluster: access is enforced, no other valid token
+    /// has `access-manage`, and no member reports an administrator token. Otherwise, that request fails with
+    /// ACCESS_CHANGE_REFUSED.
+    #[prost(bool, tag = "2")]
+    pub force: bool,
 }
 /// See `Access.RevokeToken`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3784,7 +3800,7 @@ pub mod access_client {
                 .insert(GrpcMethod::new("quorate.cluster.v1.Access", "ImportToken"));
             self.inner.unary(req, path, codec).await
         }
-        /// Lists the tokens without their secrets.
+        /// Lists the tokens without their secrets, with their last use at any member.
         pub async fn list_tokens(
             &mut self,
             request: impl tonic::IntoRequest<super::ListTokensRequest>,
@@ -3942,7 +3958,7 @@ pub mod access_server {
             tonic::Response<super::ImportTokenResponse>,
             tonic::Status,
         >;
-        /// Lists the tokens without their secrets.
+        /// Lists the tokens without their secrets, with their last use at any member.
         async fn list_tokens(
             &self,
             request: tonic::Request<super::ListTokensRequest>,

@@ -1263,6 +1263,35 @@ pub mod stored_rosters {
         pub roster: ::core::option::Option<super::ReadRosterResponse>,
     }
 }
+/// See `Callers.ReportTokens`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportTokensRequest {}
+/// See `Callers.ReportTokens`. Times are wall-clock milliseconds since the Unix epoch.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReportTokensResponse {
+    /// The tokens with a known use.
+    #[prost(message, repeated, tag = "1")]
+    pub uses: ::prost::alloc::vec::Vec<report_tokens_response::Use>,
+    /// When the member started.
+    #[prost(uint64, tag = "2")]
+    pub started_at_ms: u64,
+    /// Whether the member accepts an administrator token.
+    #[prost(bool, tag = "3")]
+    pub has_admin_token: bool,
+}
+/// Nested message and enum types in `ReportTokensResponse`.
+pub mod report_tokens_response {
+    /// The last use of a token, at this member or at another.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Use {
+        /// The id of the token.
+        #[prost(uint64, tag = "1")]
+        pub token_id: u64,
+        /// The time.
+        #[prost(uint64, tag = "2")]
+        pub at_ms: u64,
+    }
+}
 /// See `Callers.List`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListCallersRequest {
@@ -4028,6 +4057,31 @@ pub mod callers_client {
                 .insert(GrpcMethod::new("quorate.peer.v1.Callers", "List"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the uses of tokens that this member knows. Members of version 0.4.0 do not implement it.
+        pub async fn report_tokens(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReportTokensRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReportTokensResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.peer.v1.Callers/ReportTokens",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.peer.v1.Callers", "ReportTokens"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -4049,6 +4103,14 @@ pub mod callers_server {
             request: tonic::Request<super::ListCallersRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ListCallersResponse>,
+            tonic::Status,
+        >;
+        /// Returns the uses of tokens that this member knows. Members of version 0.4.0 do not implement it.
+        async fn report_tokens(
+            &self,
+            request: tonic::Request<super::ReportTokensRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReportTokensResponse>,
             tonic::Status,
         >;
     }
@@ -4160,6 +4222,51 @@ pub mod callers_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.peer.v1.Callers/ReportTokens" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReportTokensSvc<T: Callers>(pub Arc<T>);
+                    impl<
+                        T: Callers,
+                    > tonic::server::UnaryService<super::ReportTokensRequest>
+                    for ReportTokensSvc<T> {
+                        type Response = super::ReportTokensResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReportTokensRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Callers>::report_tokens(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReportTokensSvc(inner);
                         let codec = crate::codec::MessageCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -38,6 +38,8 @@ pub struct SetRole {
     pub role: Role,
     /// The state that the role must have.
     pub condition: Option<RoleCondition>,
+    /// Whether it may remove the last way to administer the cluster.
+    pub force: bool,
 }
 
 /// See `Access.DeleteRole`.
@@ -94,6 +96,8 @@ pub struct EndSessions {
 pub struct RevokeToken {
     /// The id of the token.
     pub id: TokenId,
+    /// Whether it may remove the last way to administer the cluster.
+    pub force: bool,
 }
 
 // === impl SetEnforcement ===
@@ -141,6 +145,7 @@ impl TryFrom<pb::SetRoleRequest> for SetRole {
         Ok(Self {
             role: role.try_into().map_err(|error: InvalidField| error.within("role"))?,
             condition: message.condition.as_ref().map(condition_from_wire).transpose()?,
+            force: message.force,
         })
     }
 }
@@ -150,6 +155,7 @@ impl From<SetRole> for pb::SetRoleRequest {
         Self {
             role: Some((&request.role).into()),
             condition: request.condition.as_ref().map(condition_to_wire),
+            force: request.force,
         }
     }
 }
@@ -350,6 +356,7 @@ impl TryFrom<pb::RevokeTokenRequest> for RevokeToken {
     fn try_from(message: pb::RevokeTokenRequest) -> Result<Self, InvalidField> {
         Ok(Self {
             id: message.id.parse().field("id")?,
+            force: message.force,
         })
     }
 }
@@ -358,6 +365,7 @@ impl From<RevokeToken> for pb::RevokeTokenRequest {
     fn from(request: RevokeToken) -> Self {
         Self {
             id: request.id.to_string(),
+            force: request.force,
         }
     }
 }

@@ -215,4 +215,6 @@ type Token = {
   createdAtMs: number;
   expiresAtMs: number | null;
   expired: boolean;
+  lastUsedAtMs?: number | null;
+  observedSinceMs?: number | null;
 };

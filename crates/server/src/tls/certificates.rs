@@ -21,6 +21,7 @@ pub(crate) struct Certificates {
     pub(super) validity: Validity,
     /// Why members and the clients of Quorate refuse the certificate. Other programs may accept it.
     pub(super) defects: Vec<String>,
+    pub(super) identity: Arc<Identity>,
 }
 
 // === impl Certificates ===
@@ -54,6 +55,7 @@ impl Certificates {
                 None => identity.validity().clone(),
             },
             defects: identity.defects(),
+            identity: Arc::new(identity),
         })
     }
 
@@ -70,6 +72,7 @@ impl Certificates {
             peer_client: peer_client.transpose()?,
             validity: identity.validity().clone(),
             defects: Vec::new(),
+            identity: Arc::new(identity),
         })
     }
 }

@@ -162,6 +162,12 @@ impl ListenerTls {
         }
     }
 
+    /// Whether the listener has a certificate from a file that is not valid for `host`.
+    pub(super) fn lacks_name(&self, host: &str) -> bool {
+        let identity = self.lock().certificates.as_ref().map(|it| Arc::clone(&it.identity));
+        identity.is_some_and(|identity| !identity.is_valid_for(host))
+    }
+
     /// Counts the data of a new connection.
     pub(crate) fn meter(&self) -> ConnectionMeter {
         ConnectionMeter::new(&self.traffic)

@@ -2,7 +2,11 @@
 
 use std::{fmt, path::Path};
 
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{
+    client::verify_server_name,
+    pki_types::{CertificateDer, PrivateKeyDer, ServerName},
+    server::ParsedCertificate,
+};
 use x509_parser::{certificate::X509Certificate, extensions::GeneralName, prelude::FromDer as _};
 
 use crate::{
@@ -82,6 +86,14 @@ impl Identity {
             defects.map(move |defect| format!("the certificate \"{}\" {defect}", certificate.subject()))
         });
         described.collect()
+    }
+
+    /// Whether a client that connects to `host`, a name or an IP address, accepts the names of the certificate.
+    pub fn is_valid_for(&self, host: &str) -> bool {
+        let Some(Ok(certificate)) = self.chain.first().map(ParsedCertificate::try_from) else {
+            return false;
+        };
+        ServerName::try_from(host).is_ok_and(|name| verify_server_name(&certificate, &name).is_ok())
     }
 
     fn parsed(&self) -> impl Iterator<Item = X509Certificate<'_>> {

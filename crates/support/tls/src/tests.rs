@@ -286,3 +286,30 @@ async fn listener_that_verifies_certificates_resumes_no_session() {
         }
     }
 }
+
+#[test]
+fn certificate_is_valid_for_its_addresses_and_for_one_label_of_a_wildcard() {
+    let names = [
+        "node-1.example.com",
+        "*.quorate-members.registry.svc",
+        "10.0.0.1",
+        "2001:db8::1",
+    ];
+    let identity = identity(&Authority::new("clients").server(&names));
+    for host in [
+        "node-1.example.com",
+        "quorate-0.quorate-members.registry.svc",
+        "10.0.0.1",
+        "2001:db8::1",
+    ] {
+        assert!(identity.is_valid_for(host), "{host}");
+    }
+    for host in [
+        "node-1",
+        "node-2.example.com",
+        "quorate-members.registry.svc",
+        "10.0.0.2",
+    ] {
+        assert!(!identity.is_valid_for(host), "{host}");
+    }
+}

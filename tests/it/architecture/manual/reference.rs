@@ -125,7 +125,7 @@ async fn monitoring_page_has_every_metric_of_a_running_member() {
         ensure(response.contains("quorate_token_file_"), "no metric").map(|()| response)
     })
     .await;
-    let of_services = scrape_services(&cluster, address).await;
+    let of_services = scrape_services(&cluster, address).await + &scrape_expiring_token().await;
     let served =
         (response.lines().chain(of_services.lines())).filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '));
     let served: BTreeSet<_> = served.map(|(name, kind)| (name.to_owned(), kind.to_owned())).collect();
@@ -139,6 +139,15 @@ async fn monitoring_page_has_every_metric_of_a_running_member() {
         !served.is_empty() && different.is_empty(),
         "only in {MONITORING} or only served by the member: {different:?}"
     );
+}
+
+/// The metrics of a member that enforces access, for a token that expires soon.
+async fn scrape_expiring_token() -> String {
+    let cluster = Cluster::start(1).await;
+    let admin = crate::security::access::setup::enforce(&cluster).await;
+    let token = crate::security::access::setup::create_token(&admin, &["admin"], 3_600_000).await;
+    let api = crate::http::client::HttpApi::of(cluster.member(1)).with_token(&token.secret);
+    String::from_utf8_lossy(&api.get("/metrics").await.body).into_owned()
 }
 
 #[tokio::test]

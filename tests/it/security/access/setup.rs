@@ -53,6 +53,7 @@ pub(crate) async fn set_role(admin: &Api, name: &str, rules: &[&str]) {
     let request = pb::SetRoleRequest {
         role: Some(role),
         condition: None,
+        force: false,
     };
     let set: Result<pb::SetRoleResponse, _> = admin.ask("cluster.v1.Access/SetRole", &request).await;
     set.unwrap_or_else(|status| panic!("{rules:?} are valid: {status}"));
@@ -67,7 +68,7 @@ pub(crate) async fn caller(admin: &Api, name: &str, rules: &[&str]) -> Api {
 /// Revokes a token.
 pub(crate) async fn revoke(admin: &Api, token: &pb::CreateTokenResponse) {
     let id = token.token.clone().expect("the response contains the token").id;
-    let request = pb::RevokeTokenRequest { id };
+    let request = pb::RevokeTokenRequest { id, force: false };
     let revoked: pb::RevokeTokenResponse = admin
         .ask("cluster.v1.Access/RevokeToken", &request)
         .await

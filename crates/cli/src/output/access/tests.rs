@@ -14,6 +14,8 @@ fn token(id: u64, expires_at_ms: Option<u64>, expired: bool) -> TokenState {
         created_at_ms: 1_760_000_000_000,
         expires_at_ms,
         expired,
+        last_used_at_ms: None,
+        observed_since_ms: None,
     }
 }
 
@@ -101,12 +103,17 @@ fn enforcement_and_role_commands_print_their_result() {
 
 #[test]
 fn token_commands_print_their_result() {
-    let tokens = vec![
+    let mut tokens = vec![
         token(10, None, false),
         token(11, Some(1_800_000_000_000), false),
         token(12, Some(1_770_000_000_000), true),
+        token(13, None, false),
     ];
-    let tokens = TokensView::from(&response(tokens));
+    for (index, token) in tokens.iter_mut().enumerate() {
+        token.last_used_at_ms = (index % 2 == 0).then_some(1_765_000_000_000);
+        token.observed_since_ms = (index < 2).then_some(1_761_000_000_000);
+    }
+    let tokens = TokensView::new(&response(tokens), Duration::from_secs(1_765_003_600));
     check("token-list", &tokens);
     check_width(&tokens);
     let created = response(TokenCreated {

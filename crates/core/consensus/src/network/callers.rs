@@ -1,14 +1,14 @@
-//! Requests between members for the lookups that each member has counted.
+//! Requests between members for the lookups and the uses of tokens that each member has recorded.
 
 use std::{fmt, net::IpAddr, str::FromStr, sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
 use futures::future::BoxFuture;
 use quorate_model::{
-    MemberId, NamespaceName, PageRequest, ReadableServices, ServiceKey, ServiceName, ServicePattern, Version,
+    MemberId, NamespaceName, PageRequest, ReadableServices, ServiceKey, ServiceName, ServicePattern, TokenId, Version,
     WatchScope,
 };
-use quorate_proto::peer::{self as pb, list_callers_response::Record};
+use quorate_proto::peer::{self as pb, list_callers_response::Record, report_tokens_response::Use};
 use tonic::{Code, Request, Response, Status};
 
 use super::{channel, wire::Malformed};
@@ -77,6 +77,17 @@ pub enum MissingRecords {
     Unsupported,
 }
 
+/// What a member knows about tokens, apart from the state. Times are wall-clock milliseconds since the Unix epoch.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct TokenReport {
+    /// The last known use of each token that has one.
+    pub last_used_ms: Vec<(TokenId, u64)>,
+    /// When the member started.
+    pub started_at_ms: u64,
+    /// Whether the member accepts an administrator token.
+    pub has_admin_token: bool,
+}
+
 /// Lists the callers that this member has recorded. Implemented by the application.
 pub trait CallerHandler: Send + Sync + 'static {
     /// Returns a page of the records that concern `operable` services; none if the member is shutting down.
@@ -85,6 +96,9 @@ pub trait CallerHandler: Send + Sync + 'static {
         query: CallerQuery,
         operable: ReadableServices,
     ) -> BoxFuture<'static, Option<CallerRecords>>;
+
+    /// Returns what this member knows about tokens.
+    fn token_report(&self) -> TokenReport;
 }
 
 // === impl CallerQuery ===
@@ -124,6 +138,27 @@ impl Consensus {
             }
         })
     }
+
+    /// Requests what `member` knows about tokens; none if it fails, as version 0.4.0 does. The caller limits the time.
+    #[boxed]
+    pub async fn token_report(&self, member: MemberId) -> Option<TokenReport> {
+        let target = self.member(member)?;
+        let mut client = self.peer_channels().callers_client(member.get(), &target.info);
+        let report = client
+            .report_tokens(pb::ReportTokensRequest {})
+            .await
+            .ok()?
+            .into_inner();
+        let uses = report
+            .uses
+            .iter()
+            .map(|it| (TokenId::from_random(it.token_id), it.at_ms));
+        Some(TokenReport {
+            last_used_ms: uses.collect(),
+            started_at_ms: report.started_at_ms,
+            has_admin_token: report.has_admin_token,
+        })
+    }
 }
 
 // === The gRPC service ===
@@ -141,6 +176,22 @@ impl pb::callers_server::Callers for CallersService {
         let records = self.0.caller_records(query, operable).await;
         let records = records.ok_or_else(|| Status::unavailable("the member is shutting down"))?;
         Ok(Response::new(records_to_wire(records)))
+    }
+
+    async fn report_tokens(
+        &self,
+        _request: Request<pb::ReportTokensRequest>,
+    ) -> Result<Response<pb::ReportTokensResponse>, Status> {
+        let report = self.0.token_report();
+        let uses = report.last_used_ms.into_iter().map(|(id, at_ms)| Use {
+            token_id: id.get(),
+            at_ms,
+        });
+        Ok(Response::new(pb::ReportTokensResponse {
+            uses: uses.collect(),
+            started_at_ms: report.started_at_ms,
+            has_admin_token: report.has_admin_token,
+        }))
     }
 }
 

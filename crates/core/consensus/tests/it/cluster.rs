@@ -17,7 +17,7 @@ use quorate_consensus::{
     JoinError, JoinHandler, MemberInfo, MemberList, MemberOutcome, MemberRequest, MembershipChange, MembershipHandler,
     Process, PropagationHandler, PropagationQuery, PropagationStatus, ProposeError, RaftLog, RenewalError,
     RenewalHandler, RenewalReplication, RenewalSnapshot, ReplicationOutcome, Retention, Role, StartError, TargetRole,
-    Timing, peer_routes,
+    Timing, TokenReport, peer_routes,
 };
 use quorate_model::{
     Clock, ClusterId, Epoch, Identity, JoinNonce, Leadership, LeaseId, Load, LogIndex, MemberAddress, MemberId,
@@ -125,6 +125,10 @@ impl PropagationHandler for RejectAll {
 impl CallerHandler for RejectAll {
     fn caller_records(&self, _: CallerQuery, _: ReadableServices) -> BoxFuture<'static, Option<CallerRecords>> {
         Box::pin(std::future::ready(None))
+    }
+
+    fn token_report(&self) -> TokenReport {
+        TokenReport::default()
     }
 }
 

@@ -9,7 +9,7 @@ use quorate_state::{Authorization, State, applied_entry::Author};
 
 use crate::{
     CallerKey, Error, Header, Leader, Registry,
-    access::{Caller, Grants, Judge, Needs, Refusal, TokenProblem, needs::target_of_refusal},
+    access::{Caller, Grants, Judge, Needs, OpenCall, Refusal, TokenProblem, needs::target_of_refusal},
     deadline::Deadline,
     read::ReadView,
     registry::Shared,
@@ -30,6 +30,9 @@ const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct CallerRegistry {
     pub(crate) shared: ErasedArc<Shared>,
     pub(crate) caller: Caller,
+    pub(super) _token_use: Option<OpenCall>,
+    /// Whether a write may remove the last way to administer the cluster.
+    pub(super) may_lock_out: bool,
 }
 
 /// The result of judging a caller by one view.
@@ -63,6 +66,8 @@ impl Registry {
     pub fn on_behalf_of(&self, caller: Caller) -> CallerRegistry {
         CallerRegistry {
             shared: self.shared.clone(),
+            _token_use: self.shared.token_uses.begin_call(caller.key()),
+            may_lock_out: false,
             caller,
         }
     }

@@ -34,6 +34,17 @@ pub struct AccessStatus {
     pub peer_ports: Vec<(MemberId, Result<bool, String>)>,
 }
 
+/// A token in a list. Times are wall-clock milliseconds since the Unix epoch.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ListedToken {
+    /// The token.
+    pub token: Token,
+    /// Its last use at any member, if the members know one.
+    pub last_used_at_ms: Option<u64>,
+    /// The time since which every use is known. Absent if a member did not report its uses.
+    pub observed_since_ms: Option<u64>,
+}
+
 // === impl Registry ===
 
 impl Registry {
@@ -166,10 +177,12 @@ impl CallerRegistry {
     }
 
     /// Creates a role, or replaces its rules, if the condition holds. Returns whether anything changed.
+    /// Removing the last way to administer the cluster needs `force`.
     pub async fn set_role(
         &self,
         role: Role,
         condition: Option<RoleCondition>,
+        force: bool,
         time_left: Duration,
     ) -> Result<WithHeader<Effect>, Error> {
         let command = match condition {
@@ -177,7 +190,8 @@ impl CallerRegistry {
             None => Command::SetRole { role },
         };
         let deadline = self.shared.deadline(time_left);
-        self.write(&command, Retry::Idempotent, &deadline, changed).await
+        let caller = self.with_force(force);
+        caller.write(&command, Retry::Idempotent, &deadline, changed).await
     }
 
     /// Deletes a role that no token has. Returns whether it existed.
@@ -291,24 +305,35 @@ impl CallerRegistry {
         &self,
         page: &PageRequest<TokenId>,
         time_left: Duration,
-    ) -> Result<WithHeader<(Vec<Token>, Option<TokenId>)>, Error> {
+    ) -> Result<WithHeader<(Vec<ListedToken>, Option<TokenId>)>, Error> {
+        let deadline = self.shared.deadline(time_left);
         let size = page.size.clamp(1, self.shared.limits.page_size_max);
         let permission = Permission::Cluster(ClusterAction::ManageAccess);
-        self.read(permission, Consistency::Linearizable, time_left, |state, _| {
-            let mut tokens = state.access().tokens_after(page.after);
-            let listed: Vec<Token> = tokens.by_ref().take(size).map(|token| Token::clone(token)).collect();
-            let last = listed.last().map(|token| token.id);
-            let next = tokens.next().and(last);
-            (listed, next)
+        let (view, _) = self
+            .authorize_read(permission, Consistency::Linearizable, &deadline)
+            .await?;
+        let uses = &self.shared.token_uses;
+        let observed_since_ms = uses.copy_from_peers(&deadline).await.observed_since_ms;
+        let mut tokens = view.state.access().tokens_after(page.after);
+        let listed = tokens.by_ref().take(size).map(|token| ListedToken {
+            token: Token::clone(token),
+            last_used_at_ms: uses.last_used_ms(token.id),
+            observed_since_ms: observed_since_ms.map(|since_ms| since_ms.max(token.created_at_ms)),
+        });
+        let listed: Vec<ListedToken> = listed.collect();
+        let next = tokens.next().and(listed.last()).map(|last| last.token.id);
+        Ok(WithHeader {
+            header: self.header(&view),
+            value: (listed, next),
         })
-        .await
     }
 
-    /// Revokes a token. Returns whether it existed.
-    pub async fn revoke_token(&self, id: TokenId, time_left: Duration) -> Result<WithHeader<bool>, Error> {
+    /// Revokes a token. Returns whether it existed. Removing the last way to administer the cluster needs `force`.
+    pub async fn revoke_token(&self, id: TokenId, force: bool, time_left: Duration) -> Result<WithHeader<bool>, Error> {
         let command = Command::RevokeToken { id };
         let deadline = self.shared.deadline(time_left);
-        self.write(&command, Retry::NotIdempotent, &deadline, removed).await
+        let caller = self.with_force(force);
+        caller.write(&command, Retry::NotIdempotent, &deadline, removed).await
     }
 
     /// Fails with the members that do not serve while access is open. One that does not respond stays closed.

@@ -254,7 +254,8 @@ impl CallerRegistry {
             has_details: true,
         };
         let value = if self.may_read_cluster() {
-            let problems = self.shared.problems(&value);
+            let mut problems = self.shared.problems(&value);
+            problems.extend(self.token_problems());
             let zones = self.shared.zone_survival(&value, &problems);
             NodeStatus {
                 problems,
@@ -278,11 +279,13 @@ impl CallerRegistry {
             (guards, namespace_counts(state), self.shared.origins(state))
         });
         let (guards, namespaces, origins) = read.await?.value;
+        let expiring = self.shared.expiring_tokens().into_iter();
         Ok(MemberMetrics {
             status: self.status(),
             guards,
             namespaces,
             origins,
+            expiring_tokens: expiring.map(|(token, left)| (token.id, left)).collect(),
             consensus: self.shared.consensus.measurements(),
             keys: self.shared.consensus.view().keys().counts(),
             sessions: self.shared.consensus.view().session_counts(),

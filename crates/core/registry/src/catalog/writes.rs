@@ -280,6 +280,7 @@ impl CallerRegistry {
             gate, route, reader, ..
         } = &*self.shared;
         loop {
+            self.check_lockout(command, deadline).await?;
             let applied = route.propose(submission, retry, deadline).await;
             let applied = applied.map_err(|error| self.shared.with_silent_members(error))?;
             if applied.outcome != Outcome::Rejected(Rejection::AccessNarrowed) {

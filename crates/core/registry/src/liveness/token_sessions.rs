@@ -12,10 +12,11 @@ impl CallerRegistry {
     pub async fn revoke_token_and_count_sessions(
         &self,
         token: TokenId,
+        force: bool,
         time_left: Duration,
     ) -> Result<WithHeader<(bool, usize)>, Error> {
         let deadline = self.shared.deadline(time_left / 2);
-        let WithHeader { header, value: existed } = self.revoke_token(token, time_left).await?;
+        let WithHeader { header, value: existed } = self.revoke_token(token, force, time_left).await?;
         // The token is revoked, so a count that may be outdated is better than a failure.
         let _is_current = self.confirm(&deadline).await;
         let value = (existed, self.shared.reader.current_view().state.session_count_of(token));

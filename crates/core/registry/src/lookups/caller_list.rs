@@ -4,7 +4,9 @@ use std::{sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
 use futures::future::{BoxFuture, join_all};
-use quorate_consensus::{CallerHandler, CallerQuery, CallerRecord, CallerRecords, MissingRecords, Observation};
+use quorate_consensus::{
+    CallerHandler, CallerQuery, CallerRecord, CallerRecords, MissingRecords, Observation, TokenReport,
+};
 use quorate_model::{Consistency, ErasedArc, MemberId, Permission, ReadableServices, ServiceAction, WatchScope};
 use quorate_state::State;
 use tokio::task::spawn_blocking;
@@ -68,6 +70,10 @@ impl CallerHandler for Registry {
         operable: ReadableServices,
     ) -> BoxFuture<'static, Option<CallerRecords>> {
         Box::pin(own_records(self.shared.clone(), query, operable))
+    }
+
+    fn token_report(&self) -> TokenReport {
+        self.shared.token_uses.report(self.shared.has_admin_token())
     }
 }
 

@@ -96,6 +96,17 @@ impl Shared {
                 problems.push(own(ProblemKind::CertificateNotLoaded, &fault, advice));
             }
         }
+        let own_member = status.members.iter().find(|member| member.id == id);
+        let address = own_member.map(|member| &member.info.client_address);
+        if let Some(address) = address.filter(|address| self.security.client_certificate_lacks(address)) {
+            let host = address.host();
+            let fault = format!("has a certificate for clients that lacks its advertised address {host}");
+            let advice = format!(
+                "add the name (`quorate tls issue server --renew {host}`) and replace the files, or correct \
+                 `advertise_client`"
+            );
+            problems.push(own(ProblemKind::CertificateLacksAddress, &fault, &advice));
+        }
         for problem in self.membership.spare_problems() {
             let is_down = |it: &Problem| it.kind == ProblemKind::MemberDown && it.member == problem.member;
             if !problems.iter().any(is_down) {
@@ -145,10 +156,15 @@ fn member_name(status: &NodeStatus, id: MemberId) -> String {
 /// Describes the expiry of a certificate, if it is a problem.
 fn close_expiry(listener: &ListenerSecurity) -> Option<String> {
     let left = listener.certificate_expires_in?;
-    (left < CERTIFICATE_TIME_MIN).then(|| match left.as_secs().div_ceil(3_600) {
+    (left < CERTIFICATE_TIME_MIN).then(|| expiry_text(left))
+}
+
+/// The predicate for a credential with this remaining time.
+pub(crate) fn expiry_text(left: Duration) -> String {
+    match left.as_millis().div_ceil(3_600_000) {
         0 => "has expired".to_owned(),
         hours => format!("expires within {hours} h"),
-    })
+    }
 }
 
 #[cfg(test)]

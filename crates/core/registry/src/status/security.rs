@@ -13,6 +13,9 @@ pub trait ConnectionSecurity: fmt::Debug + Send + Sync + 'static {
     /// The listener for other members.
     fn peer_listener(&self) -> ListenerSecurity;
 
+    /// Whether the listener for clients has a configured certificate that is not valid for the host of this address.
+    fn client_certificate_lacks(&self, address: &MemberAddress) -> bool;
+
     /// Whether this member has plain-text connections to the member at this peer address.
     fn uses_plain_text(&self, peer: &MemberAddress) -> bool;
 }

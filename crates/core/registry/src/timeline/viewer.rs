@@ -7,7 +7,7 @@ use quorate_model::{
     keys::{KeyAction, KeyPermission},
     traffic::Impairment,
 };
-use quorate_timeline::{Category, Event, Subject};
+use quorate_timeline::{Category, Event, Kind, Subject};
 
 use crate::access::Grants;
 
@@ -43,6 +43,10 @@ impl Viewer {
     }
 
     pub(super) fn visibility(&mut self, event: &Event) -> Visibility {
+        // The expiry of a token is an event of the next entry, whose author has not caused it.
+        if (event.category, event.kind) == (Category::Access, Kind::Expired) && self.may_read(event) {
+            return Visibility::WithoutAuthor;
+        }
         if let Some((subject, category, visibility)) = &self.previous
             && (subject, *category) == (&event.subject, event.category)
         {

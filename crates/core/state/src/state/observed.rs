@@ -1,7 +1,9 @@
 //! Describes entries for an observer, and keeps their wall-clock time.
 
+use std::sync::Arc;
+
 use quorate_model::{
-    Availability, Filter, Health, Instance, Mismatch,
+    Availability, Filter, Health, Instance, Mismatch, Token,
     envelope::DecodeError,
     keys::{HistoryDepth, Key, KeyEntry, PackedEntry, Stamp},
     traffic::Impairment,
@@ -29,6 +31,15 @@ impl State {
         }
         self.wall_ms = self.wall_ms.max(wall_ms);
         None
+    }
+
+    /// The tokens whose expiry lies between the applied entries and an entry with the wall-clock time `wall_ms`.
+    pub fn tokens_expiring_until(&self, wall_ms: u64) -> Vec<Arc<Token>> {
+        let Some(applied_ms) = self.wall_ms().filter(|applied_ms| *applied_ms < wall_ms) else {
+            return Vec::new();
+        };
+        let expiring = self.access().tokens_expiring(applied_ms, wall_ms);
+        expiring.map(|(_, token)| Arc::clone(token)).collect()
     }
 
     /// The maintenance or the check of its node, if that takes an instance out of responses.

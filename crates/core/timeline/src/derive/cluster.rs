@@ -30,6 +30,7 @@ pub(super) fn add_events(entry: &AppliedEntry, events: &mut Vec<Event>) {
             ..Event::new(Subject::Cluster, Category::Clock, Kind::Delayed, text)
         });
     }
+    events.extend(entry.expired_tokens.iter().map(|token| of_expiry(token)));
     if entry.follows_restore {
         let text = "the cluster was restored from a backup";
         events.push(Event::new(Subject::Cluster, Category::Settings, Kind::Started, text));
@@ -39,6 +40,12 @@ pub(super) fn add_events(entry: &AppliedEntry, events: &mut Vec<Event>) {
         add_members(members, events);
     }
     events.extend(of_command(entry.command.as_ref().filter(|_| !entry.is_unchanged)));
+}
+
+fn of_expiry(token: &Token) -> Event {
+    let text = format!("the token {} with the roles {} expired", token.id, list(token.roles()));
+    let explanation = with_reason(text, token.description.as_str());
+    Event::new(Subject::Cluster, Category::Access, Kind::Expired, explanation)
 }
 
 fn of_leader(change: &LeaderChange) -> Event {

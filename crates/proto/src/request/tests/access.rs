@@ -23,7 +23,11 @@ fn role() -> impl Strategy<Value = Role> {
 
 pub(super) fn set_role() -> impl Strategy<Value = SetRole> {
     let condition = option::of(role()).prop_map(|seen| RoleCondition::of(seen.as_ref()));
-    (role(), option::of(condition)).prop_map(|(role, condition)| SetRole { role, condition })
+    (role(), option::of(condition), proptest::bool::ANY).prop_map(|(role, condition, force)| SetRole {
+        role,
+        condition,
+        force,
+    })
 }
 
 pub(super) fn token_id() -> impl Strategy<Value = TokenId> {
@@ -63,7 +67,8 @@ proptest! {
     fn requests_about_tokens_survive_the_conversion(create in create_token(), list in list_tokens(), id in token_id()) {
         prop_assert_eq!(round_trip::<_, cluster::CreateTokenRequest>(create.clone()), create);
         prop_assert_eq!(round_trip::<_, cluster::ListTokensRequest>(list.clone()), list);
-        prop_assert_eq!(round_trip::<_, cluster::RevokeTokenRequest>(RevokeToken { id }), RevokeToken { id });
+        let revoke = RevokeToken { id, force: true };
+        prop_assert_eq!(round_trip::<_, cluster::RevokeTokenRequest>(revoke), revoke);
     }
 }
 
@@ -78,6 +83,7 @@ fn contradictory_oversized_or_malformed_condition_of_a_role_is_invalid() {
         let message = cluster::SetRoleRequest {
             role: Some((&Role::admin()).into()),
             condition: Some(cluster::RoleCondition { absent, rules }),
+            force: false,
         };
         assert_eq!(SetRole::try_from(message).unwrap_err().field(), "condition.rules");
     }
@@ -95,6 +101,7 @@ fn errors_name_the_invalid_field_of_a_role() {
         let message = cluster::SetRoleRequest {
             role: Some(role),
             condition: None,
+            force: false,
         };
         SetRole::try_from(message).unwrap_err().field().to_owned()
     };

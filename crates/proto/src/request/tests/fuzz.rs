@@ -172,7 +172,10 @@ fn damaged_access_requests_do_not_panic() {
     fuzz::<_, cluster::ListTokensRequest>("ListTokensRequest", list_tokens());
     let ends = token_id().prop_map(|id| EndSessions { id, all_leases: true });
     fuzz::<_, cluster::EndSessionsRequest>("EndSessionsRequest", ends);
-    fuzz::<_, cluster::RevokeTokenRequest>("RevokeTokenRequest", token_id().prop_map(|id| RevokeToken { id }));
+    fuzz::<_, cluster::RevokeTokenRequest>(
+        "RevokeTokenRequest",
+        token_id().prop_map(|id| RevokeToken { id, force: true }),
+    );
 }
 
 #[test]

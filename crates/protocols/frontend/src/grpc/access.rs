@@ -80,8 +80,11 @@ impl access_server::Access for AccessService {
 
     async fn set_role(&self, request: Request<pb::SetRoleRequest>) -> Result<Response<pb::SetRoleResponse>, Status> {
         let (registry, message, time_left) = accept(request);
-        let SetRole { role, condition } = message.try_into()?;
-        let result = registry.set_role(role, condition, time_left).await.map_err(status)?;
+        let SetRole { role, condition, force } = message.try_into()?;
+        let result = registry
+            .set_role(role, condition, force, time_left)
+            .await
+            .map_err(status)?;
         Ok(Response::new(pb::SetRoleResponse {
             header: Some(response::header(result.header)),
             changed: response::changed(result.value),
@@ -162,12 +165,14 @@ impl access_server::Access for AccessService {
         let WithHeader { header, value } = registry.list_tokens(&page, time_left).await.map_err(status)?;
         let (tokens, next) = value;
         let now_ms = registry.clock().wall_ms();
+        let tokens = tokens.iter().map(|listed| pb::Token {
+            last_used_at_ms: listed.last_used_at_ms,
+            observed_since_ms: listed.observed_since_ms,
+            ..convert::token_to_wire(&listed.token, now_ms)
+        });
         Ok(Response::new(pb::ListTokensResponse {
             header: Some(response::header(header)),
-            tokens: tokens
-                .iter()
-                .map(|token| convert::token_to_wire(token, now_ms))
-                .collect(),
+            tokens: tokens.collect(),
             next_page_token: next.as_ref().map(TokenId::to_string).unwrap_or_default(),
         }))
     }
@@ -177,8 +182,8 @@ impl access_server::Access for AccessService {
         request: Request<pb::RevokeTokenRequest>,
     ) -> Result<Response<pb::RevokeTokenResponse>, Status> {
         let (registry, message, time_left) = accept(request);
-        let RevokeToken { id } = message.try_into()?;
-        let call = registry.revoke_token_and_count_sessions(id, time_left);
+        let RevokeToken { id, force } = message.try_into()?;
+        let call = registry.revoke_token_and_count_sessions(id, force, time_left);
         let result = call.await.map_err(status)?;
         let (existed, sessions) = result.value;
         Ok(Response::new(pb::RevokeTokenResponse {

@@ -20,7 +20,7 @@ use http::{
 use metrics::{counter, describe_counter, describe_gauge, gauge, with_local_recorder};
 use metrics_exporter_prometheus::PrometheusBuilder;
 use quorate_gateway::{Error, MethodCounts, Requirement, TokenFileStatus};
-use quorate_model::{ClusterAction, Consistency, GuardScope, NamespaceName};
+use quorate_model::{ClusterAction, Consistency, GuardScope, NamespaceName, TokenId};
 use quorate_registry::{
     AuditStatus, CallerLimit, Header, LeaseStatus, Measurements, MemberMetrics, NamespaceCounts, NodeStatus, Problem,
     ProblemKind, ProcessUsage, Role, SecurityStatus, Traffic, ZoneSurvival,
@@ -78,6 +78,7 @@ fn render(
         guards,
         namespaces,
         origins,
+        expiring_tokens,
         keys,
         sessions,
         timeline,
@@ -102,6 +103,9 @@ fn render(
         record_security(&status.value.security);
         for (setting, status) in token_files {
             record_token_file(setting, *status);
+        }
+        for (id, left) in expiring_tokens {
+            record_expiring_token(*id, *left);
         }
         if let Some(audit) = status.value.audit {
             record_audit(audit);
@@ -391,6 +395,14 @@ fn record_xds(counts: &ProxyCounts) {
         "xDS clients that fail barriers",
         float(counts.missing),
     );
+}
+
+fn record_expiring_token(id: TokenId, left: Duration) {
+    describe_gauge!(
+        "quorate_token_expiry_seconds",
+        "Time until a token that is in use expires, in its last 7 days"
+    );
+    gauge!("quorate_token_expiry_seconds", "token_id" => id.to_string()).set(left.as_secs_f64());
 }
 
 fn record_token_file(setting: &'static str, status: TokenFileStatus) {

@@ -15,6 +15,10 @@ export const rulesOf = ({ rules, keyRules, mirrorRules }) => [
   ...(mirrorRules?.rules ?? []),
 ];
 
+/** Offers to force a change that locks the administrators out. @param {Problem} problem @param {() => Promise<unknown>} run */
+const overrule = ({ reason, message }, run) =>
+  reason === "ACCESS_CHANGE_REFUSED" && message.includes("--force") && { label: "Lock the administrators out", run };
+
 /** @param {Role[]} roles */
 export async function createToken(roles) {
   let secret = "";
@@ -80,6 +84,7 @@ export function revokeToken({ id, description }, isOwn) {
     isDangerous: true,
     done: "The token is revoked.",
     submit: () => write("DELETE", `tokens/${id}`, {}),
+    remedy: (problem) => overrule(problem, () => write("DELETE", `tokens/${id}`, { force: true })),
   });
 }
 
@@ -120,6 +125,20 @@ export function editRole(role) {
     conflict.check(textOf(current));
     return current;
   };
+  /** @param {Record<string, string>} values @param {{ force?: boolean }} options */
+  const save = async ({ name = role?.name ?? "", text }, options) => {
+    const current = await unchanged(name);
+    const request = { ...replacement(name, text, current), ...options };
+    const condition = current ? { rules: rulesOf(current) } : { absent: true };
+    try {
+      await write("PUT", "roles/_", { ...request, condition });
+    } catch (error) {
+      const problem = problemOf(error);
+      if (problem.reason === "STALE_GENERATION" || lacksConditions(problem)) await unchanged(name);
+      if (!lacksConditions(problem)) throw error;
+      await write("PUT", "roles/_", request);
+    }
+  };
   const placeholder =
     "read default/*\noperate default/payments\nkey-read default/shop/*\nmirror east default/*\ncluster-read";
   return ask({
@@ -133,19 +152,8 @@ export function editRole(role) {
     ],
     confirm: "Save",
     done: "The role is saved.",
-    submit: async ({ name = role?.name ?? "", text }) => {
-      const current = await unchanged(name);
-      const request = replacement(name, text, current);
-      const condition = current ? { rules: rulesOf(current) } : { absent: true };
-      try {
-        await write("PUT", "roles/_", { ...request, condition });
-      } catch (error) {
-        const problem = problemOf(error);
-        if (problem.reason === "STALE_GENERATION" || lacksConditions(problem)) await unchanged(name);
-        if (!lacksConditions(problem)) throw error;
-        await write("PUT", "roles/_", request);
-      }
-    },
+    submit: (values) => save(values, {}),
+    remedy: (problem, values) => overrule(problem, () => save(values, { force: true })),
   });
 }
 

@@ -20,6 +20,7 @@ import {
   userText,
 } from "../view/components.js";
 import { h } from "../view/dom.js";
+import { localTime } from "../view/format.js";
 import { param } from "../view/route.js";
 import { table } from "../view/table.js";
 
@@ -48,6 +49,12 @@ export function accessPage() {
   });
 }
 
+/** Without `observedSinceMs`, a member has not reported its uses. @param {Token} token */
+function lastUse({ lastUsedAtMs, observedSinceMs }) {
+  if (lastUsedAtMs) return observedSinceMs ? time(lastUsedAtMs) : [time(lastUsedAtMs), " or later"];
+  return observedSinceMs ? `not since ${localTime(observedSinceMs)}` : "unknown";
+}
+
 /** @param {Access} access */
 function managed({ tokenId }) {
   /** @type {Resource<{ tokens: Token[] }>} */
@@ -69,6 +76,7 @@ function managed({ tokenId }) {
     { title: "Roles", cell: (token) => chips(token.roles) },
     { title: "Created", cell: ({ createdAtMs }) => time(createdAtMs), sort: ({ createdAtMs }) => createdAtMs },
     { title: "Expires", cell: expiry, sort: ({ expiresAtMs }) => expiresAtMs ?? Number.MAX_SAFE_INTEGER },
+    { title: "Last use", cell: lastUse, sort: ({ lastUsedAtMs }) => lastUsedAtMs ?? 0 },
     {
       title: "Actions",
       kind: "actions",

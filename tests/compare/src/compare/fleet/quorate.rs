@@ -110,7 +110,11 @@ impl Protocol for Quorate {
                 rules: vec!["read default/*".to_owned(), format!("register default/{name}")],
                 ..Default::default()
             });
-            let request = cluster::SetRoleRequest { role, condition: None };
+            let request = cluster::SetRoleRequest {
+                role,
+                condition: None,
+                force: false,
+            };
             admin.call::<()>("/quorate.cluster.v1.Access/SetRole", request).await?;
             let request = cluster::CreateTokenRequest {
                 roles: vec![name],

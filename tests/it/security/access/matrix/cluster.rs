@@ -364,6 +364,7 @@ pub(super) fn access_rows(objects: &Objects) -> Vec<Row> {
             cl::SetRoleRequest {
                 role: Some(role),
                 condition: None,
+                force: false,
             },
         ),
         row(
@@ -409,6 +410,7 @@ pub(super) fn access_rows(objects: &Objects) -> Vec<Row> {
             Effect::Writes,
             cl::RevokeTokenRequest {
                 id: objects.doomed_token.clone(),
+                force: false,
             },
         ),
         row(

@@ -126,6 +126,7 @@ fn metrics(scopes: impl IntoIterator<Item = GuardScope>) -> MemberMetrics {
     };
     MemberMetrics {
         status: status(),
+        expiring_tokens: vec![(quorate_model::TokenId::from_random(10), Duration::from_secs(3_600))],
         origins: vec![quorate_registry::OriginStatus {
             name: "east".parse().unwrap(),
             namespace: NamespaceName::default(),
@@ -237,6 +238,7 @@ const LINES: &[&str] = &[
     "quorate_requests_total{protocol=\"http\",method=\"Registry.Resolve\",result=\"ok\"} 8",
     "quorate_requests_total{protocol=\"http\",method=\"Registry.Resolve\",result=\"NO_LEADER\"} 1",
     "quorate_audit_failing 1",
+    "quorate_token_expiry_seconds{token_id=\"00000000000a\"} 3600",
     "quorate_requests_limited_total{limit=\"requests\"} 12",
     "quorate_requests_limited_total{limit=\"connections\"} 0",
     "quorate_guard_leased_instances{scope=\"zone\",target=\"eu-1\",cause=\"share\"} 20",
