@@ -142,7 +142,10 @@ fn instances_unreachable(status: &NodeStatus, member: MemberId, checks: usize) -
         kind: ProblemKind::InstancesUnreachable,
         member: Some(member),
         message: format!("{name} cannot reach checked instances, so other members run {checks} of its checks"),
-        advice: format!("check the firewalls of the instances, and the network of {name}, whose log names an instance"),
+        advice: format!(
+            "check the firewalls of the instances, and the network of {name}, whose log names an instance; one on its own \
+             host may need `probe_allow`"
+        ),
     }
 }
 
