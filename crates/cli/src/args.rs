@@ -13,7 +13,7 @@ use quorate_model::{
     DrainTime, Generation, InstanceId, LeaseTtl, MemberAddress, MemberUrl, NamespaceName, Owner, Propagate,
     ServiceName, Tag, Tags,
 };
-use quorate_server::{Config, ConfigOverrides};
+use quorate_server::LocalAccess;
 
 use crate::failure::Failure;
 
@@ -446,16 +446,14 @@ impl GlobalArgs {
         Ok(())
     }
 
-    /// Connects to the member with this configuration if it has the secret, and no option says how to connect.
+    /// Connects to the cluster of the member with this configuration if it has the secret, and no option says how to connect.
     pub(crate) fn default_to_member(&mut self, config: &Path) -> Result<(), Failure> {
         if self.endpoints_origin != EndpointsOrigin::Default || self.connection.has_options()? {
             return Ok(());
         }
-        let config = Config::load(Some(config), &ConfigOverrides::default());
-        let config = config.map_err(|error| Failure::Usage(error.to_string()))?;
-        if let Some(file) = config.tls().secret_file() {
-            self.connection.use_secret(file);
-            self.endpoints = vec![Box::from([config.listeners().client().advertise().clone().into()])];
+        if let Some(access) = LocalAccess::read(config).map_err(|error| Failure::Usage(error.to_string()))? {
+            self.connection.use_secret(&access.secret_file);
+            self.endpoints = vec![access.endpoints.into_iter().map(MemberUrl::from).collect()];
         }
         Ok(())
     }
@@ -474,8 +472,8 @@ impl GlobalArgs {
     pub(crate) fn client_builder(&self) -> Result<Builder, Failure> {
         // The client follows changes of the credentials only if it has no endpoints of its own.
         let urls = match self.endpoints_origin {
-            EndpointsOrigin::Credentials => Vec::new(),
-            EndpointsOrigin::Given | EndpointsOrigin::Default => self.urls(),
+            EndpointsOrigin::Credentials if !self.connection.uses_secret() => Vec::new(),
+            EndpointsOrigin::Credentials | EndpointsOrigin::Given | EndpointsOrigin::Default => self.urls(),
         };
         let builder = Client::builder()
             .urls(urls)

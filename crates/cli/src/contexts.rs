@@ -113,10 +113,10 @@ fn with_context(cli: Cli, matches: &ArgMatches, mut arguments: Vec<OsString>) ->
 /// Decides between the secret, credentials and a token, and takes the endpoints from the credentials unless given.
 fn with_precedence(mut cli: Cli, matches: &ArgMatches) -> Result<Cli, Failure> {
     let is_flag = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
-    cli.global.connection.prefer_flags(is_flag);
     if cli.global.endpoints_origin == EndpointsOrigin::Default {
         cli.global.use_credentials_endpoints()?;
     }
+    cli.global.connection.prefer_flags(is_flag);
     Ok(cli)
 }
 

@@ -203,7 +203,8 @@ impl Context {
         result.map(|()| ExitCode::SUCCESS)
     }
 
-    /// With `force`, the writes of the returned context overrule the minimum of available instances.
+    /// With `force`, the writes of the returned context overrule the minimum of available instances, and may lock out
+    /// the administrators.
     fn forced(&self, force: bool) -> Self {
         let mut context = self.clone();
         if force {

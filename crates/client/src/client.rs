@@ -181,6 +181,8 @@ impl Client {
     /// [`set_override`](Self::set_override) and [`set_version_override`](Self::set_version_override) never fail with
     /// [`Error::BelowMinimum`]. Nor do the single writes of its sessions. The audit file marks such writes. For items
     /// of batches, see [`Write::forced`](crate::Write::forced).
+    ///
+    /// Its changes of roles and tokens may remove the last way to administer the cluster.
     #[must_use]
     pub fn forced(&self) -> Self {
         Self {

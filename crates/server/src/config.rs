@@ -57,6 +57,7 @@ pub use logging::{LogFormat, Logging};
 pub use overrides::ConfigOverrides;
 pub use probes::ProbeConfig;
 pub use reachability::Unreachable;
+pub use secret::LocalAccess;
 pub(crate) use secret::SecretConfig;
 pub use standalone::standalone_secret_to_create;
 pub use start::{BootstrapRule, Formation, JoinRole, StartMode};

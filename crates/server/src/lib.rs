@@ -30,8 +30,8 @@ pub use backup::{
 pub use clock::SystemClock;
 pub use config::{
     AccessConfig, Authorities, BootstrapRule, Config, ConfigError, ConfigOverrides, ConsulConfig, DataLocation,
-    DiskReserve, DnsConfig, EurekaConfig, Formation, JoinRole, Limits, ListenerConfig, ListenerConfigs, LogFormat,
-    Logging, Origin, ProbeConfig, StartMode, TlsConfig, TlsConfigs, TlsFiles, TraceConfig, UnknownVariable,
+    DiskReserve, DnsConfig, EurekaConfig, Formation, JoinRole, Limits, ListenerConfig, ListenerConfigs, LocalAccess,
+    LogFormat, Logging, Origin, ProbeConfig, StartMode, TlsConfig, TlsConfigs, TlsFiles, TraceConfig, UnknownVariable,
     Unreachable, client_threads_default, misspelled_client_variables, standalone_secret_to_create,
 };
 pub use connector::TcpConnector;

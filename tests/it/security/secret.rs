@@ -86,6 +86,12 @@ async fn cluster_with_the_secret_serves_credentials_and_refuses_strangers() {
         .run(&["services", "--timeout=1s", &flag("secret-file", &wrong)])
         .await;
     refused.assert_stderr_line(&["does not have the secret in", "wrong.secret"]);
+    let refresh = ["secret", "refresh", web.to_str().unwrap(), &flag("secret-file", &wrong)];
+    cluster
+        .run(&refresh)
+        .await
+        .exited_with(2)
+        .assert_stderr_line(&["web.json is for another secret"]);
     let join = format!("--join={}", cluster.addresses(1).peer);
     let stranger = cluster.add(&[join.clone(), flag("secret-file", &wrong)]);
     wait_for_log(stranger, &format!("does not have the secret in {}", wrong.display())).await;

@@ -94,6 +94,9 @@ fn read_authorities(path: &Path) -> Result<String, Failure> {
 impl ConnectionArgs {
     /// Lets flags take precedence. Otherwise credentials replace the secret, and a token replaces that of either.
     pub(crate) fn prefer_flags(&mut self, is_flag: impl Fn(&str) -> bool) {
+        if is_flag("tls_ca_file") && !is_flag("secret_file") {
+            self.secret_file = None;
+        }
         if is_flag("secret_file") && !is_flag("credentials_file") {
             self.credentials_file = None;
         }

@@ -29,6 +29,9 @@ pub(crate) enum SecretVerb {
         /// The credentials files.
         #[arg(required = true, value_name = "FILE")]
         files: Vec<PathBuf>,
+        /// Also change files that trust none of these authorities, as after the loss of the secret.
+        #[arg(long)]
+        force: bool,
     },
 }
 

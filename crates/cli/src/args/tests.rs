@@ -311,7 +311,7 @@ fn server_options_are_passed_on_as_text() {
     let Verb::Server(args) = parse(line).verb else {
         panic!("not server")
     };
-    let overrides = args.overrides();
+    let overrides = args.overrides(None);
     assert_eq!(overrides.data_dir.as_deref(), Some("d"));
     assert_eq!(
         overrides.probe_allow,
@@ -358,6 +358,7 @@ fn writes_accept_wait_options() {
             verb @ (Verb::Server(_)
             | Verb::Dev(_)
             | Verb::Client(_)
+            | Verb::Secret(_)
             | Verb::Snapshot(_)
             | Verb::Tls(_)
             | Verb::Xds(_)

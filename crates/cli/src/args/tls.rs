@@ -109,6 +109,7 @@ mod tests {
             verb @ (Verb::Server(_)
             | Verb::Dev(_)
             | Verb::Client(_)
+            | Verb::Secret(_)
             | Verb::Snapshot(_)
             | Verb::Tls(_)
             | Verb::Xds(_)

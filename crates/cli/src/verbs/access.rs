@@ -71,7 +71,8 @@ async fn store_token(context: &Context, args: &TokenCreateArgs, file: &Path) -> 
 
 async fn revoke_token(context: &Context, args: &TokenRevokeArgs) -> Result<(), Failure> {
     let id = args.id()?;
-    let revoking = context.client.revoke_token_with_force(id, args.force);
+    let client = context.forced(args.force).client;
+    let revoking = client.revoke_token_with_report(id);
     let response = context.send(revoking).await?;
     let sessions = response.value.sessions;
     let response = ClusterResponse {
@@ -108,7 +109,8 @@ pub(super) async fn role(context: &Context, args: &RoleArgs) -> Result<(), Failu
             if role.sets_key_rules() || role.sets_mirror_rules() {
                 require_atomic_level(context).await?;
             }
-            let replacing = Box::pin(context.client.replace_role_with_force(role, args.force));
+            let client = context.forced(args.force).client;
+            let replacing = Box::pin(client.replace_role(role));
             let ClusterResponse { header, value } = context.send(replacing).await?;
             context.print(&RoleSetView::new(&header, value.changed, value.removed_rules))
         }

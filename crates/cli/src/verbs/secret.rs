@@ -24,7 +24,7 @@ pub(super) fn run(global: &GlobalArgs, args: &SecretArgs) -> Result<ExitCode, Fa
             let authorities = global.connection.secrets()?.client_authorities();
             output::write(&mut io::stdout(), authorities.as_bytes())?;
         }
-        SecretVerb::Refresh { files } => refresh(&global.connection.secrets()?, files)?,
+        SecretVerb::Refresh { files, force } => refresh(&global.connection.secrets()?, files, *force)?,
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -65,7 +65,7 @@ fn create_unless_refused(args: &SecretCreateArgs) -> Result<(), Failure> {
     create(&args.file)
 }
 
-fn refresh(secrets: &Secrets, paths: &[PathBuf]) -> Result<(), Failure> {
+fn refresh(secrets: &Secrets, paths: &[PathBuf], force: bool) -> Result<(), Failure> {
     let authorities = secrets.client_authorities();
     // All files are checked first, so that a mistake changes none.
     let mut files = Vec::new();
@@ -74,6 +74,14 @@ fn refresh(secrets: &Secrets, paths: &[PathBuf]) -> Result<(), Failure> {
         if file.server_name.as_deref() != Some(CLUSTER_NAME) {
             let problem = format!("{} was not created with a cluster secret", path.display());
             return Err(Failure::Usage(problem));
+        }
+        // Each step of a rotation keeps one authority.
+        let mut certificates = authorities.split_inclusive("-----END CERTIFICATE-----\n");
+        if !force && !certificates.any(|it| file.ca.as_ref().is_some_and(|ca| ca.contains(it))) {
+            return Err(Failure::Usage(format!(
+                "{} is for another secret: give --secret-file the file with the old and the new one, or use --force",
+                path.display()
+            )));
         }
         files.push((path, file));
     }

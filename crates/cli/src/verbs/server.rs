@@ -19,9 +19,12 @@ pub(super) fn run(global: &GlobalArgs, args: &ServerArgs) -> Result<ExitCode, Fa
     if let Some(parent) = args.die_with_parent {
         die_with(parent)?;
     }
-    let overrides = args.overrides(global.connection.secret_file().as_deref());
-    if let Some(file) = standalone_secret_to_create(args.config.as_deref(), &overrides) {
-        create_own_secret(&file)?;
+    let mut overrides = args.overrides(global.connection.secret_file().as_deref());
+    match standalone_secret_to_create(args.config.as_deref(), &overrides) {
+        // A check creates nothing, and the start will close the node.
+        Some(_) if args.check_config => overrides.insecure = Some(true),
+        Some(file) => create_own_secret(&file)?,
+        None => {}
     }
     let config = Config::load(args.config.as_deref(), &overrides).map_err(|error| Failure::Usage(error.to_string()))?;
     if args.check_config {

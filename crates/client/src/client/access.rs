@@ -83,7 +83,7 @@ impl Client {
     /// Like [`set_role`](Self::set_role). Also replaces the rules for keys and for mirrors, if
     /// [`Role::with_key_rules`] or [`Role::with_mirror_rules`] has set them.
     pub async fn put_role(&self, role: Role) -> Result<ClusterResponse<RoleSet>, Error> {
-        self.send_role(role.inner, None, false).await
+        self.send_role(role.inner, None).await
     }
 
     /// Creates a role, or replaces all its rules, including those for keys and for mirrors. Returns the removed rules.
@@ -94,25 +94,16 @@ impl Client {
     ///
     /// As [`set_role`](Self::set_role), and `STALE_GENERATION` if other writers change the role during each attempt.
     pub async fn replace_role(&self, role: Role) -> Result<ClusterResponse<RoleReplaced>, Error> {
-        self.replace_role_with_force(role, false).await
-    }
-
-    /// Like [`replace_role`](Self::replace_role). With `force`, it may remove the last way to administer the cluster.
-    pub async fn replace_role_with_force(
-        &self,
-        role: Role,
-        force: bool,
-    ) -> Result<ClusterResponse<RoleReplaced>, Error> {
         for _ in 1..REPLACE_ATTEMPTS_MAX {
-            match self.try_replace_role(&role, force).await {
+            match self.try_replace_role(&role).await {
                 Err(error) if error.reason() == Some(Reason::StaleGeneration) => {}
                 result => return result,
             }
         }
-        self.try_replace_role(&role, force).await
+        self.try_replace_role(&role).await
     }
 
-    async fn try_replace_role(&self, role: &Role, force: bool) -> Result<ClusterResponse<RoleReplaced>, Error> {
+    async fn try_replace_role(&self, role: &Role) -> Result<ClusterResponse<RoleReplaced>, Error> {
         let listed = self.list_roles().await?.value;
         let current = listed
             .iter()
@@ -121,9 +112,9 @@ impl Client {
         // Even an empty list of a kind needs the feature level of that kind.
         let without_condition = clearing(role, |kind| current.is_some_and(|it| it.sets(kind)))?;
         let complete = clearing(role, |_| true)?;
-        let response = match self.send_role(complete, Some(RoleCondition::of(current)), force).await {
+        let response = match self.send_role(complete, Some(RoleCondition::of(current))).await {
             Err(error) if error.reason() == Some(Reason::UpgradePending) => {
-                self.send_role(without_condition, None, force).await?
+                self.send_role(without_condition, None).await?
             }
             result => result?,
         };
@@ -137,9 +128,12 @@ impl Client {
         &self,
         role: quorate_model::Role,
         condition: Option<RoleCondition>,
-        force: bool,
     ) -> Result<ClusterResponse<RoleSet>, Error> {
-        let request = pb::SetRoleRequest::from(SetRole { role, condition, force });
+        let request = pb::SetRoleRequest::from(SetRole {
+            role,
+            condition,
+            force: self.force,
+        });
         let send = |channel, request| async move { AccessClient::new(channel).set_role(request).await };
         self.rpc.call(RequestKind::Write, request, send).await
     }
@@ -284,17 +278,7 @@ impl Client {
 
     /// Like [`revoke_token`](Self::revoke_token), with the number of the sessions that remain.
     pub async fn revoke_token_with_report(&self, id: TokenId) -> Result<ClusterResponse<RevocationReport>, Error> {
-        self.revoke_token_with_force(id, false).await
-    }
-
-    /// Like [`revoke_token_with_report`](Self::revoke_token_with_report). With `force`, it may remove the last way to
-    /// administer the cluster.
-    pub async fn revoke_token_with_force(
-        &self,
-        id: TokenId,
-        force: bool,
-    ) -> Result<ClusterResponse<RevocationReport>, Error> {
-        let request = pb::RevokeTokenRequest::from(RevokeToken { id, force });
+        let request = pb::RevokeTokenRequest::from(RevokeToken { id, force: self.force });
         let send = |channel, request| async move { AccessClient::new(channel).revoke_token(request).await };
         self.rpc.call(RequestKind::Write, request, send).await
     }

@@ -19,6 +19,7 @@ const DEADLINE: Duration = Duration::from_secs(3);
 
 fn rpc_client(endpoints: impl IntoIterator<Item = MemberAddress>, deadline: Duration) -> RpcClient {
     RpcClient::new(RpcClientParts {
+        endpoints_file: None,
         endpoints: endpoints.into_iter().collect(),
         credentials: Arc::default(),
         connector: Arc::new(TcpConnector),

@@ -135,9 +135,9 @@ fn expired_client_certificate_does_not_replace_a_valid_one() {
         .ca_file(authority.write(directory.path()))
         .client_certificate(files.certificate, files.key);
     let connector = TlsConnector::new(Arc::new(crate::TcpConnector), options).unwrap();
-    let first = connector.config();
+    let first = connector.loaded();
     authority.expired_client("pod-1").write(directory.path(), "client");
-    assert!(Arc::ptr_eq(&first, &connector.config()));
+    assert!(Arc::ptr_eq(&first, &connector.loaded()));
     authority.client("pod-1").write(directory.path(), "client");
-    assert!(!Arc::ptr_eq(&first, &connector.config()));
+    assert!(!Arc::ptr_eq(&first, &connector.loaded()));
 }

@@ -87,6 +87,7 @@ mod tests {
             member: 3.try_into().unwrap(),
             at_ms: 1_767_225_600_007,
             source: RequestSource {
+                is_by_cluster_name: false,
                 method: "Registry.Register",
                 address: Some("[::ffff:10.0.0.7]:4711".parse().unwrap()),
                 certificate: None,

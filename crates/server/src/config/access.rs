@@ -18,6 +18,7 @@ pub struct AccessConfig {
     audit_file: Option<PathBuf>,
     policy: AccessPolicy,
     is_exposed: bool,
+    is_peer_port_closed: bool,
 }
 
 // === impl AccessConfig ===
@@ -45,6 +46,7 @@ impl AccessConfig {
             audit_file,
             policy: parse_policy(settings, layers, tls, exposed)?,
             is_exposed: exposed.is_some(),
+            is_peer_port_closed: is_peer_port_closed(settings, tls),
         })
     }
 
@@ -61,6 +63,11 @@ impl AccessConfig {
     /// Whether the member listens beyond loopback.
     pub fn is_exposed(&self) -> bool {
         self.is_exposed
+    }
+
+    /// Whether only members can use the peer port.
+    pub fn is_peer_port_closed(&self) -> bool {
+        self.is_peer_port_closed
     }
 
     /// The file for audit records.
@@ -83,6 +90,10 @@ pub(super) fn exposed_listener(settings: &Settings, listeners: &ListenerConfigs)
     listening.find(|(_, address)| !address.ip().to_canonical().is_loopback())
 }
 
+fn is_peer_port_closed(settings: &Settings, tls: &TlsConfigs) -> bool {
+    tls.peer().mode() == TlsMode::Required || settings.peer_network_is_private
+}
+
 /// Decides what the member does while access is open, and refuses a peer port that would bypass access control.
 fn parse_policy(
     settings: &Settings,
@@ -91,7 +102,7 @@ fn parse_policy(
     exposed: Option<(&str, SocketAddr)>,
 ) -> Result<AccessPolicy, ConfigError> {
     let has_secret = tls.secret().is_some();
-    let is_peer_port_closed = tls.peer().mode() == TlsMode::Required || settings.peer_network_is_private;
+    let is_peer_port_closed = is_peer_port_closed(settings, tls);
     let conflict = |key, problem: &str| Err(ConfigError::Conflict(format!("{} {problem}", layers.describe(key))));
     if settings.enforce_access && settings.admin_token_file.is_none() && !has_secret {
         return conflict(

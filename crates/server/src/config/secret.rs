@@ -6,10 +6,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use quorate_model::Address;
+use quorate_files::expand_home;
+use quorate_model::{Address, MemberAddress};
 use quorate_tls::secret::{CLUSTER_NAME, Secrets};
 
-use super::{ConfigError, ListenerConfigs, layers::Layers, settings::Settings};
+use super::{
+    ConfigError, ConfigOverrides, ListenerConfigs, environment::Environment, layers::Layers, settings::Settings,
+};
 
 /// The maximum number of entries in `tls_names`. Every handshake transfers them.
 const NAMES_MAX: usize = 100;
@@ -19,6 +22,39 @@ const NAMES_MAX: usize = 100;
 pub(crate) struct SecretConfig {
     file: PathBuf,
     names: BTreeSet<String>,
+}
+
+/// How a command on the host of a member reaches its cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LocalAccess {
+    /// The file with the cluster secret.
+    pub secret_file: PathBuf,
+    /// The client address of the member, and the same port at the hosts in `peers` and `join`.
+    pub endpoints: Vec<MemberAddress>,
+}
+
+// === impl LocalAccess ===
+
+impl LocalAccess {
+    /// Reads the configuration of a member, which need not be valid otherwise. None if it has no secret.
+    pub fn read(file: &Path) -> Result<Option<Self>, ConfigError> {
+        let layers = Layers::read(
+            Some(&expand_home(file)),
+            &Environment::default(),
+            &ConfigOverrides::default(),
+        )?;
+        let settings = layers.settings()?;
+        let Some(secret_file) = settings.secret_file.as_ref().map(PathBuf::from) else {
+            return Ok(None);
+        };
+        let own = ListenerConfigs::parse(&settings, &layers)?.client().advertise().clone();
+        let others = settings.peers.iter().chain(&settings.join);
+        let others = others.filter_map(|text| MemberAddress::peer_from_input(text).ok());
+        let others = others.filter(|peer| peer.host() != own.host());
+        let mut endpoints = vec![own.clone()];
+        endpoints.extend(others.map(|peer| MemberAddress::new(peer.host().clone(), own.port())));
+        Ok(Some(Self { secret_file, endpoints }))
+    }
 }
 
 // === impl SecretConfig ===

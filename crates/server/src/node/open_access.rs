@@ -11,6 +11,11 @@ pub(super) fn warn_when_ready(config: &Config, consensus: &Consensus, registry: 
     if !config.access().is_exposed() {
         return;
     }
+    if !config.access().is_peer_port_closed() {
+        tracing::warn!(
+            "because of `insecure`, every program that reaches the peer port can join and control the cluster"
+        );
+    }
     let mut ready = registry.readiness();
     let consensus = consensus.clone();
     tasks.spawn("open-access", TaskPolicy::Expendable, async move {

@@ -92,6 +92,21 @@ fn access_is_open_only_on_loopback_or_by_choice() {
 }
 
 #[test]
+fn local_access_needs_no_valid_configuration_and_has_all_peers() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let read = |lines: &[&str]| {
+        fs::write(file.path(), lines.concat()).unwrap();
+        LocalAccess::read(file.path()).unwrap()
+    };
+    assert_eq!(read(&[EXPOSED]), None);
+    let access = read(&[EXPOSED, SECRET, "peers = ['10.0.1.2:7400', '10.0.1.1']"]).unwrap();
+    assert_eq!(
+        access.endpoints,
+        ["10.0.1.1:7300", "10.0.1.2:7300"].map(|it| it.parse().unwrap())
+    );
+}
+
+#[test]
 fn insecure_makes_only_the_tls_of_the_secret_optional() {
     let files = Files::new();
     let modes = |lines: &[&str]| {

@@ -126,7 +126,7 @@ fn metrics(scopes: impl IntoIterator<Item = GuardScope>) -> MemberMetrics {
     };
     MemberMetrics {
         status: status(),
-        expiring_tokens: vec![(quorate_model::TokenId::from_random(10), Duration::from_secs(3_600))],
+        expiring_tokens: vec![(TokenId::from_random(10), Duration::from_secs(3_600))],
         origins: vec![quorate_registry::OriginStatus {
             name: "east".parse().unwrap(),
             namespace: NamespaceName::default(),
