@@ -40,6 +40,8 @@ pub(crate) enum Kind {
     Service,
     ServiceEntry,
     ConfigMap,
+    Secret,
+    Claim,
 }
 
 /// The objects of one kind in one namespace.
@@ -119,7 +121,7 @@ impl Api {
     /// Creates a volume claim by server-side apply, which a role can limit to one name.
     pub(crate) async fn apply_claim(&self, namespace: &str, claim: &Value) -> Result<(), Problem> {
         let name = claim["metadata"]["name"].as_str().unwrap_or_default();
-        let claims = Request::new(format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims"));
+        let claims = self.collection(Kind::Claim, namespace).request;
         let request = claims.patch(name, &patch_params(), &Patch::Apply(claim));
         let applied = self.send::<serde::de::IgnoredAny>(request).await.map(drop);
         applied.map_err(|failure| failure.problem(&format!("create the claim {name}")))
@@ -139,6 +141,8 @@ impl Kind {
             Self::Service => "Service",
             Self::ServiceEntry => "ServiceEntry",
             Self::ConfigMap => "ConfigMap",
+            Self::Secret => "Secret",
+            Self::Claim => "PersistentVolumeClaim",
         }
     }
 
@@ -149,12 +153,14 @@ impl Kind {
             Self::Service => "services",
             Self::ServiceEntry => "serviceentries",
             Self::ConfigMap => "configmaps",
+            Self::Secret => "secrets",
+            Self::Claim => "persistentvolumeclaims",
         }
     }
 
     pub(crate) fn api_version(self) -> &'static str {
         match self {
-            Self::Pod | Self::Service | Self::ConfigMap => "v1",
+            Self::Pod | Self::Service | Self::ConfigMap | Self::Secret | Self::Claim => "v1",
             Self::Slice => "discovery.k8s.io/v1",
             Self::ServiceEntry => "networking.istio.io/v1",
         }
@@ -168,9 +174,10 @@ impl Collection {
         let mut params = ListParams::default().limit(PAGE_SIZE);
         params.label_selector = selector.map(str::to_owned);
         loop {
-            let request = match self.kind {
-                Kind::Pod => self.request.list_metadata(&params),
-                Kind::Slice | Kind::Service | Kind::ServiceEntry | Kind::ConfigMap => self.request.list(&params),
+            let request = if self.kind == Kind::Pod {
+                self.request.list_metadata(&params)
+            } else {
+                self.request.list(&params)
             };
             let page: Page<T> = self.api.send(request).await?;
             objects.extend(page.items);
@@ -190,9 +197,10 @@ impl Collection {
     ) -> Result<Events<T>, Failure> {
         let mut params = WatchParams::default().timeout(seconds);
         params.label_selector = selector.map(str::to_owned);
-        let request = match self.kind {
-            Kind::Pod => self.request.watch_metadata(&params, version),
-            Kind::Slice | Kind::Service | Kind::ServiceEntry | Kind::ConfigMap => self.request.watch(&params, version),
+        let request = if self.kind == Kind::Pod {
+            self.request.watch_metadata(&params, version)
+        } else {
+            self.request.watch(&params, version)
         };
         let request = request.map_err(kube::Error::BuildRequest)?;
         Ok(with_deadline(self.api.client.request_events(request))
@@ -205,12 +213,21 @@ impl Collection {
         Ok(self.api.send::<ServiceObject>(request).await?.metadata.uid)
     }
 
-    /// Creates an empty object by server-side apply, which a role can limit to one name.
-    pub(crate) async fn create_if_absent(&self, name: &str) -> Result<(), Failure> {
+    /// Returns the object, if it exists.
+    pub(crate) async fn find<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, Problem> {
+        match self.api.send(self.request.get(name, &GetParams::default())).await {
+            Ok(object) => Ok(Some(object)),
+            Err(failure) if failure.code == Some(404) => Ok(None),
+            Err(failure) => Err(failure.problem(&format!("get the {} {name}", self.kind.name()))),
+        }
+    }
+
+    /// Creates an empty object by server-side apply, which a role can limit to one name. Returns the current object.
+    pub(crate) async fn create_if_absent<T: DeserializeOwned>(&self, name: &str) -> Result<T, Failure> {
         let (version, kind) = (self.kind.api_version(), self.kind.name());
         let object = json!({ "apiVersion": version, "kind": kind, "metadata": { "name": name } });
         let request = self.request.patch(name, &patch_params(), &Patch::Apply(&object));
-        self.api.send::<serde::de::IgnoredAny>(request).await.map(drop)
+        self.api.send(request).await
     }
 
     /// Fails if the name exists. Server-side apply would merge into a foreign object instead.

@@ -7,6 +7,7 @@
 mod api;
 mod args;
 mod cache;
+mod chart;
 mod export;
 mod feed;
 mod identity;
@@ -15,7 +16,6 @@ mod listener;
 mod objects;
 mod problem;
 mod queue;
-mod record;
 mod report;
 mod supervisor;
 #[cfg(test)]
@@ -25,8 +25,6 @@ mod worker;
 use std::{env, io, process::ExitCode, time::Duration};
 
 use clap::Parser as _;
-// A dependency only for its feature that selects the version of Kubernetes.
-use k8s_openapi as _;
 use tokio::{
     runtime::Handle,
     signal::unix::{SignalKind, signal},
@@ -37,7 +35,7 @@ use tracing_subscriber::{filter::Targets, layer::SubscriberExt as _, util::Subsc
 
 use crate::{
     args::{Args, LogFormat},
-    record::Record,
+    chart::{Exit, Job},
 };
 
 /// How long the connections may take to close at the exit.
@@ -45,20 +43,24 @@ const CLOSE_TIME: Duration = Duration::from_secs(1);
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
-    let result = if env::args_os().nth(1).is_some_and(|word| word == "record") {
+    let first = env::args_os().nth(1).unwrap_or_default();
+    let result = if Job::has_step(&first.to_string_lossy()) {
         start_log(Level::INFO, LogFormat::Text);
-        let record = Record::parse_from(env::args_os().skip(1));
-        Box::pin(record.run()).await
+        Box::pin(Job::parse().run()).await
     } else {
         let args = Args::parse();
         start_log(args.log_level, args.log_format);
-        run_until_signal(&args).await
+        run_until_signal(&args).await.map_err(Exit::Failed)
     };
     let code = match result {
         Ok(()) => 0,
-        Err(message) => {
+        Err(Exit::Failed(message)) => {
             tracing::error!("{message}");
             1
+        }
+        Err(Exit::Refused(message)) => {
+            tracing::error!("{message}");
+            2
         }
     };
     wait_for_closed_connections().await;

@@ -1,6 +1,6 @@
 //! Options for the connections to Kubernetes and to Quorate.
 
-use std::{env, path::PathBuf};
+use std::{env, ffi::OsString, path::PathBuf};
 
 use clap::{
     Args,
@@ -14,6 +14,10 @@ use crate::{api::Api, problem::with_causes};
 /// The variable with the token itself. It has no option, because other users can read the arguments of a process.
 const TOKEN: &str = "QUORATE_TOKEN";
 const TOKEN_FILE: &str = "QUORATE_TOKEN_FILE";
+const CREDENTIALS: &str = "QUORATE_CREDENTIALS";
+const SECRET_FILE: &str = "QUORATE_SECRET_FILE";
+
+const ENDPOINTS_DEFAULT: &str = "127.0.0.1:7300,127.0.0.1:7301,127.0.0.1:7302,127.0.0.1:7303";
 
 #[derive(Debug, Args)]
 pub(crate) struct KubernetesArgs {
@@ -28,13 +32,13 @@ pub(crate) struct KubernetesArgs {
 // The same options as those of `quorate`. The help omits the values of variables that may contain a secret by mistake.
 #[derive(Debug, Args)]
 pub(crate) struct QuorateArgs {
-    /// Client addresses of members, tried in this order. With `https://`, the connections use TLS.
+    /// Client addresses of members, tried in this order. With `https://`, the connections use TLS. The default
+    /// is those of the credentials file, or else ports 7300 to 7303 of this host.
     #[arg(
         long,
         env = "QUORATE_ENDPOINTS",
         value_name = "ADDR,…",
-        value_parser = |text: &str| MemberUrl::parse_list(text).map(Vec::into_boxed_slice),
-        default_value = "127.0.0.1:7300,127.0.0.1:7301,127.0.0.1:7302,127.0.0.1:7303"
+        value_parser = |text: &str| MemberUrl::parse_list(text).map(Vec::into_boxed_slice)
     )]
     endpoints: Vec<Box<[MemberUrl]>>,
     /// Use TLS. Members need a certificate that this system trusts.
@@ -49,9 +53,25 @@ pub(crate) struct QuorateArgs {
     /// The private key of that certificate, in PEM format.
     #[arg(long, env = "QUORATE_CLIENT_KEY_FILE", hide_env_values = true, value_name = "FILE", value_parser = path())]
     client_key_file: Option<PathBuf>,
-    /// A file with the token. The variable `QUORATE_TOKEN` can contain the token itself.
-    #[arg(long, env = TOKEN_FILE, hide_env_values = true, value_name = "FILE", value_parser = path())]
+    /// A file with the token. Also `QUORATE_TOKEN_FILE`, or the token itself in `QUORATE_TOKEN`.
+    #[arg(long, group = "caller", value_name = "FILE")]
     token_file: Option<PathBuf>,
+    /// A file with the endpoints, the certificate authorities and a token. Also `QUORATE_CREDENTIALS`.
+    #[arg(long, group = "caller", value_name = "FILE")]
+    credentials_file: Option<PathBuf>,
+    /// Use TLS, and act as the administrator, with the cluster secret in this file. Also `QUORATE_SECRET_FILE`.
+    #[arg(long, group = "caller", value_name = "FILE")]
+    secret_file: Option<PathBuf>,
+}
+
+/// How the sync identifies itself.
+#[derive(Debug, PartialEq, Eq)]
+enum Caller {
+    Anonymous,
+    Token(OsString),
+    TokenFile(PathBuf),
+    Credentials(PathBuf),
+    Secret(PathBuf),
 }
 
 impl KubernetesArgs {
@@ -80,20 +100,47 @@ impl KubernetesArgs {
 
 impl QuorateArgs {
     pub(crate) fn builder(&self) -> Result<Builder, String> {
-        let mut builder = Client::builder().urls(self.endpoints.concat());
+        let caller = self.caller(|name| env::var_os(name))?;
+        let mut endpoints = self.endpoints.concat();
+        if endpoints.is_empty() && !matches!(caller, Caller::Credentials(_)) {
+            endpoints = MemberUrl::parse_list(ENDPOINTS_DEFAULT).expect("the default addresses are valid");
+        }
+        let mut builder = Client::builder().urls(endpoints);
         if let Some(options) = self.tls_options()? {
             builder = builder.tls(options);
         }
-        let token = env::var_os(TOKEN).filter(|token| !token.is_empty());
-        match (given(self.token_file.as_ref()), token) {
-            // The option replaces both variables.
-            (Some(file), Some(_)) if env::var_os(TOKEN_FILE).is_some_and(|variable| variable == *file) => {
-                Err(format!("{TOKEN} and {TOKEN_FILE} are both set; unset one of them"))
-            }
-            (Some(file), _) => Ok(builder.token_file(file)),
-            (None, Some(token)) => Ok(builder.token(token.to_string_lossy())),
-            (None, None) => Ok(builder),
+        Ok(match caller {
+            Caller::Anonymous => builder,
+            Caller::Token(token) => builder.token(token.to_string_lossy()),
+            Caller::TokenFile(file) => builder.token_file(file),
+            Caller::Credentials(file) => builder.credentials_file(file),
+            Caller::Secret(file) => builder.secret_file(file),
+        })
+    }
+
+    /// An option replaces all variables. An empty variable counts as not set.
+    fn caller(&self, variable: impl Fn(&str) -> Option<OsString>) -> Result<Caller, String> {
+        let option = self.token_file.clone().map(Caller::TokenFile);
+        let option = option.or_else(|| self.credentials_file.clone().map(Caller::Credentials));
+        let option = option.or_else(|| self.secret_file.clone().map(Caller::Secret));
+        if let Some(caller) = option {
+            return Ok(caller);
         }
+        let mut set = [TOKEN, TOKEN_FILE, CREDENTIALS, SECRET_FILE]
+            .into_iter()
+            .filter_map(|name| Some((name, variable(name).filter(|value| !value.is_empty())?)));
+        let Some((name, value)) = set.next() else {
+            return Ok(Caller::Anonymous);
+        };
+        if let Some((other, _)) = set.next() {
+            return Err(format!("{name} and {other} are both set; unset one of them"));
+        }
+        Ok(match name {
+            TOKEN => Caller::Token(value),
+            TOKEN_FILE => Caller::TokenFile(value.into()),
+            CREDENTIALS => Caller::Credentials(value.into()),
+            _ => Caller::Secret(value.into()),
+        })
     }
 
     fn tls_options(&self) -> Result<Option<TlsOptions>, String> {
@@ -129,5 +176,38 @@ fn parse_switch(text: &str) -> Result<bool, &'static str> {
         "true" => Ok(true),
         "false" | "" => Ok(false),
         _ => Err("write true or false"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        quorate: QuorateArgs,
+    }
+
+    fn caller(options: &str, variables: &[&str]) -> Result<Caller, String> {
+        let words = ["sync"].into_iter().chain(options.split_whitespace());
+        let line = Line::try_parse_from(words).map_err(|error| error.to_string())?;
+        let variable = |name: &str| Some(if variables.contains(&name) { "v" } else { "" }.into());
+        line.quorate.caller(variable)
+    }
+
+    #[test]
+    fn option_replaces_variables_and_two_callers_are_refused() {
+        assert_eq!(caller("", &[]), Ok(Caller::Anonymous));
+        assert_eq!(caller("", &[CREDENTIALS]), Ok(Caller::Credentials("v".into())));
+        assert_eq!(caller("", &[SECRET_FILE]), Ok(Caller::Secret("v".into())));
+        let chosen = caller("--credentials-file o", &[TOKEN, SECRET_FILE]);
+        assert_eq!(chosen, Ok(Caller::Credentials("o".into())));
+        let error = caller("", &[TOKEN, CREDENTIALS]).unwrap_err();
+        assert!(error.contains(TOKEN) && error.contains(CREDENTIALS), "{error}");
+        let error = caller("--token-file a --secret-file b", &[]).unwrap_err();
+        assert!(error.contains("cannot be used"), "{error}");
     }
 }

@@ -29,9 +29,13 @@ struct Lines(mpsc::UnboundedReceiver<Value>);
 impl Server {
     /// A collection of the namespace `shop`.
     pub(crate) fn collection(&self, kind: Kind) -> Collection {
+        self.api().collection(kind, "shop")
+    }
+
+    pub(crate) fn api(&self) -> Api {
         let server = self.clone();
         let service = tower::service_fn(move |request| server.clone().handle(request));
-        Api::with_client(kube::Client::new(service, "default"), "test".to_owned()).collection(kind, "shop")
+        Api::with_client(kube::Client::new(service, "default"), "test".to_owned())
     }
 
     pub(crate) fn respond(&self, body: Value) {

@@ -1,20 +1,18 @@
 //! `quorate-kubernetes record`: the Jobs of the Helm chart store facts about a cluster in a config map.
 //!
-//! No manifest contains that object, so that no tool resets or prunes it. Kubernetes deletes it with its owner.
+//! Kubernetes deletes it with its owner.
 
-use clap::Parser;
+use clap::Args;
 use serde_json::{Map, Value, json};
 
 use crate::{
-    api::{Collection, Failure, Kind},
-    args::KubernetesArgs,
+    api::{Api, Collection, Failure, Kind},
     objects::ServiceObject,
 };
 
-/// Sets keys of a config map, and creates it if necessary. For the Jobs of the Helm chart.
-#[derive(Debug, Parser)]
-#[command(bin_name = "quorate-kubernetes record")]
-pub(crate) struct Record {
+/// Sets keys of a config map, and creates it if necessary.
+#[derive(Debug, Args)]
+pub(super) struct Record {
     /// The namespace of both config maps.
     #[arg(long)]
     namespace: String,
@@ -30,13 +28,10 @@ pub(crate) struct Record {
     /// The keys to set. Other keys stay.
     #[arg(value_name = "KEY=VALUE", required = true, value_parser = parse_entry)]
     entries: Vec<(String, String)>,
-    #[command(flatten)]
-    kubernetes: KubernetesArgs,
 }
 
 impl Record {
-    pub(crate) async fn run(&self) -> Result<(), String> {
-        let api = self.kubernetes.api()?;
+    pub(super) async fn run(&self, api: &Api) -> Result<(), String> {
         if let Some(claim) = &self.claim {
             let applied = api.apply_claim(&self.namespace, claim).await;
             applied.map_err(|problem| problem.message)?;
@@ -51,14 +46,11 @@ impl Record {
         let uid = maps.uid(&self.owner).await?;
         let entries = self.entries.iter().map(|(key, value)| (key.clone(), json!(value)));
         let data: Map<String, Value> = entries.collect();
-        // The chart of version 0.3.0 rendered the object, with the labels and annotations by which tools prune it.
         let metadata = json!({
-            "labels": null,
-            "annotations": null,
             "ownerReferences": [{ "apiVersion": "v1", "kind": "ConfigMap", "name": self.owner, "uid": uid }],
         });
         let patch = json!({ "metadata": metadata, "data": data });
-        maps.create_if_absent(&self.name).await?;
+        maps.create_if_absent::<ServiceObject>(&self.name).await?;
         maps.merge::<ServiceObject>(&self.name, &patch).await.map(drop)
     }
 }
