@@ -15,6 +15,10 @@ service:
   type: ClusterIP
   clusterIP: ""
   annotations: {}
+clusterSecret: ""
+insecure: false
+networkPolicy:
+  enabled: true
 tls:
   serverSecret: ""
   peerSecret: ""
@@ -66,6 +70,7 @@ sync:
   tokenSecret: ""
   purge: false
   only: false
+  credentialsSecret: ""
   endpoints: []
   caSecret: ""
   logFormat: text

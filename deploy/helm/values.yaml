@@ -1,4 +1,4 @@
-# docs/kubernetes.md explains the procedures. The chart creates no Secrets: each `…Secret` names an existing one.
+# docs/kubernetes.md explains the procedures. Each `…Secret` names an existing Secret.
 # An empty section has its defaults, but null removes those of `resources`, `toolResources` and `podSecurityContext`.
 # The chart ignores `global`, and `enabled`, which is for the `condition` of a parent.
 
@@ -34,7 +34,18 @@ service:
   clusterIP: ""
   annotations: {}
 
-# Secrets with the keys tls.crt, tls.key and ca.crt.
+# A Secret whose key `quorate.secret` has the cluster secret. By default, a Job creates one once, which nothing deletes.
+clusterSecret: ""
+
+# Makes TLS optional, and leaves access open: every pod can then change everything. A closed cluster still needs tokens.
+insecure: false
+
+# Only members may connect to the peer port, and everyone to the other ports. Policies add up, so turn this one off if
+# yours restrict the clients.
+networkPolicy:
+  enabled: true
+
+# Your own certificates, instead of those from the cluster secret: Secrets with the keys tls.crt, tls.key and ca.crt.
 tls:
   # For the client port, the Consul API and the Eureka API.
   serverSecret: ""
@@ -42,12 +53,13 @@ tls:
   peerSecret: ""
 
 access:
-  # A Secret whose key `token` allows everything. With it, a new cluster enforces access from its start.
+  # A Secret whose key `token` allows everything. It replaces the cluster secret, and needs your own certificates.
   adminSecret: ""
-  # Allows access control without tls.peerSecret, because only members can reach port 7400.
+  # Allows adminSecret without tls.peerSecret, because only members can reach port 7400.
   peerNetworkIsPrivate: false
 
 # Each `tokenSecret` below has the key `token`. A Job stores this token in Quorate, with a role of its own.
+# Without one, the chart generates the token, unless you set access.adminSecret.
 
 dns:
   enabled: false
@@ -65,7 +77,7 @@ dns:
 # The Consul API, at port 8500 of the Service for clients.
 consul:
   enabled: false
-  # The token of clients that send none, and its rules. Optional.
+  # The token of clients that send none, and its rules. It is never generated.
   tokenSecret: ""
   rules: ["read default/*"]
 
@@ -119,7 +131,9 @@ sync:
   purge: false
   # Installs no members, but only the sync, for a Quorate cluster that runs elsewhere.
   only: false
-  # With `only`: the client addresses of that cluster, and a Secret whose key ca.crt has its certificate authority.
+  # With `only`: a Secret whose key credentials.json has a credentials file of that cluster.
+  credentialsSecret: ""
+  # Or its client addresses, and a Secret whose key ca.crt has its certificate authority.
   endpoints: []
   caSecret: ""
   logFormat: text
@@ -144,8 +158,10 @@ mirrors: {}
 #    remove: false
 #    # The token for the members of this release.
 #    tokenSecret: ""
-#    # For the other registry: Secrets with the keys token, ca.crt, and tls.crt and tls.key.
 #    remote:
+#      # For the other registry: a Secret whose key credentials.json has a credentials file of Quorate.
+#      credentialsSecret: ""
+#      # Or Secrets with the keys token, ca.crt, and tls.crt and tls.key.
 #      tokenSecret: ""
 #      caSecret: ""
 #      certSecret: ""

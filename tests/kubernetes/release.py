@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import base64
 import contextlib
+import functools
 import http.client
 import itertools
 import json
 import os
 import re
 import secrets
+import shlex
 import ssl
 import subprocess
+import threading
 import unittest
 from pathlib import Path
 
@@ -22,6 +26,7 @@ from stand_in.node import Node
 from stand_in.pod import Pod
 
 CHART = REPOSITORY / "deploy/helm"
+RELEASE_THREE = "193f3725"
 
 # Shared by all tests.
 control_plane: ControlPlane
@@ -58,6 +63,18 @@ def manual(heading: str) -> list[str]:
     section = page.split(f"\n## {heading}\n")[1].split("\n## ")[0]
     blocks = re.findall(r"```console\n(.*?)```", section, re.DOTALL)
     return [command.strip() for block in blocks for command in re.split(r"^\$ ", block, flags=re.MULTILINE)[1:]]
+
+
+def installation() -> list[str]:
+    """The commands of the manual that write values.yaml, and install the chart with it."""
+    return [command for command in manual("Install") if "values.yaml" in command]
+
+
+@functools.cache
+def add_released_image(binary: str) -> None:
+    """The image of 0.4.0. Its Jobs record the cluster with the current `quorate-kubernetes`."""
+    binaries = {"quorate": binary, "quorate-kubernetes": node.image.programs / "quorate-kubernetes"}
+    node.images.append(Image(node.directory.parent / "released-image", binaries, "0.4.0"))
 
 
 class Namespace(unittest.TestCase):
@@ -100,9 +117,23 @@ class Namespace(unittest.TestCase):
         return finished.stderr
 
     def follow(self, commands) -> None:
-        """Runs commands of the manual in this namespace."""
+        """Runs commands of the manual in this namespace. The stand-in replaces `kubectl exec`."""
         for command in commands:
-            self.shell(re.sub(r"\bregistry\b", self.namespace, command))
+            local = re.sub(r"\bregistry\b", self.namespace, command)
+            self.shell(re.sub(r"kubectl exec (\S+) --", lambda found: shlex.join(self.pod(found[1]).enter), local))
+
+    def with_released_chart(self, command: str) -> str:
+        """The same command with the chart and the image of 0.4.0."""
+        binary = os.environ.get("QUORATE_RELEASE_THREE") or self.skipTest("QUORATE_RELEASE_THREE is not set")
+        add_released_image(binary)
+        try:
+            self.shell(f"mkdir -p old; git -C {REPOSITORY} archive {RELEASE_THREE} deploy/helm | tar -x -C old")
+        except AssertionError:
+            self.skipTest("the history lacks version 0.4.0")
+        return command.replace("deploy/helm", "old/deploy/helm")
+
+    def secret(self, name: str, key: str) -> str:
+        return base64.b64decode(self.get(f"secret/{name}")["data"][key]).decode()
 
     def get(self, what: str) -> dict:
         return json.loads(self.shell(f"kubectl get {what} --output json"))
@@ -155,16 +186,35 @@ class Namespace(unittest.TestCase):
 
 
 class Release:
-    """The members of a release. It uses TLS and `admin.token` if the directory of the test has them."""
+    """The members of a release, as their administrator sees them.
 
-    def __init__(self, test: Namespace, name: str = "quorate"):
+    It uses the certificates and `admin.token` if the directory of the test has them, and otherwise creates a token.
+    """
+
+    def __init__(self, test: Namespace, name: str = "quorate", *, is_open: bool = False):
         self.name = name
         self.service = f"{name}.{test.namespace}.svc"
+        self.token = None
+        self._tls = None
         self._test = test
-        self._token_file = test.directory / "admin.token"
-        self.token = self._token_file.read_text() if self._token_file.exists() else None
-        authority = test.directory / "certificates/ca.pem"
-        self._tls = ssl.create_default_context(cafile=authority) if authority.exists() else None
+        if is_open:
+            return
+        if (test.directory / "admin.token").exists():
+            self.token = (test.directory / "admin.token").read_text()
+            self.trust(test.directory / "certificates/ca.pem")
+        else:
+            self.token = eventually("a token", lambda: self.execute(0, "token", "create", "--role=admin")).strip()
+            self.trust_secret()
+
+    def trust(self, authority: Path) -> None:
+        self.authority = authority
+        self._tls = ssl.create_default_context(cafile=authority)
+
+    def trust_secret(self) -> None:
+        """Trusts the CAs of the cluster secret that the first member has now."""
+        authority = self._test.directory / f"{self.name}-ca.pem"
+        authority.write_text(run(*self.pod(0).enter, "quorate", "secret", "ca"))
+        self.trust(authority)
 
     def host(self, ordinal: int) -> str:
         return f"{self.name}-{ordinal}.{self.name}-members.{self._test.namespace}.svc"
@@ -201,6 +251,7 @@ class Release:
 
     def execute(self, ordinal: int, *arguments: str) -> str:
         """Runs a client command in the container of a member, as `kubectl exec` would."""
+        assert self.pod(ordinal).process, "the pod has not started"
         return run(*self.pod(ordinal).enter, "quorate", *arguments, "--timeout", "60s")
 
     def instances(self, ordinal: int, service: str) -> set[str]:
@@ -248,3 +299,31 @@ class Release:
         claims = [f"pvc/data-{self.name}-{ordinal}" for ordinal in ordinals if with_volumes]
         self._test.shell(f"kubectl delete --wait=false {' '.join(claims + pods)}")
         eventually("new pods", lambda: all(self.pod(n) is not old[n] and self.pod(n).process for n in ordinals))
+
+
+class Writer:
+    """Registers one instance after the other through the Service, and records the acknowledged ones."""
+
+    def __init__(self, cluster: Release):
+        self.acknowledged: list[str] = []
+        self.cluster_ids: set[str] = set()
+        self._cluster = cluster
+        self._stopped = threading.Event()
+        self._thread = threading.Thread(target=self._write)
+        self._thread.start()
+
+    def stop(self) -> None:
+        self._stopped.set()
+        self._thread.join()
+
+    def wait_for_progress(self) -> None:
+        before = len(self.acknowledged)
+        eventually("further writes", lambda: len(self.acknowledged) >= before + 3)
+
+    def _write(self) -> None:
+        for number in itertools.count():
+            if self._stopped.wait(0.2):
+                return
+            with contextlib.suppress(AssertionError, OSError):
+                self.cluster_ids.add(self._cluster.register("written", f"write-{number}"))
+                self.acknowledged.append(f"write-{number}")

@@ -75,7 +75,6 @@ WRONG_VALUES = {
     "backup.every=1s1h": "backup/every",
     "consul.rules=null": "rules",
     "eureka.rules=null": "rules",
-    "eureka.enabled=true,eureka.tokenSecret=e": "access.adminSecret",
     "settings.listen_eureka=a": "settings.listen_eureka",
     "backup.keep=0": "backup/keep",
     "dns.rules={access-manage}": "dns/rules",
@@ -87,7 +86,10 @@ WRONG_VALUES = {
     f"{SECURE},dns.enabled=true": "dns.tokenSecret",
     f"{SECURE},dns.enabled=true,dns.tokenSecret=a": "must differ",
     f"{SECURE},dns.enabled=true,dns.tokenSecret=t,consul.enabled=true,consul.tokenSecret=t": "must differ",
-    "backup.enabled=true,backup.tokenSecret=b": "access.adminSecret",
+    f"{SECURE},clusterSecret=c": "clusterSecret",
+    "image.tag=0.4.0": "image.tag",
+    "settings.insecure=true": "settings.insecure",
+    "settings.tls_names=a": "tls_names",
     "prometheusRule.enabled=true": "serviceMonitor.enabled",
     "prometheusRule.enabled=true,serviceMonitor.enabled=true,prometheusRule.without={Typo}": "Typo",
     "restore.snapshot=newest": "backup.enabled",
@@ -107,6 +109,8 @@ WRONG_VALUES = {
     f"{SYNC},{SECURE},sync.tokenSecret=a": "must differ",
     f"{SYNC},sync.only=true": "sync.endpoints",
     f"{SYNC},sync.caSecret=ca": "sync.only",
+    f"{ONLY_SYNC},sync.credentialsSecret=c,sync.tokenSecret=t": "sync.credentialsSecret",
+    f"{ONLY_SYNC},insecure=true": "insecure",
     f"{ONLY_SYNC},dns.enabled=true": "dns.enabled",
     f"{ONLY_SYNC},tls.serverSecret=s": "tls.serverSecret",
     f"{ONLY_SYNC},{MIRROR}": "mirrors",
@@ -117,7 +121,7 @@ WRONG_VALUES = {
     f"{MIRROR},mirrors.west.to=a": "`from` or `to`",
     f"{MIRROR},mirrors.west.namespaces={{*}}": "west/namespaces",
     f"{MIRROR},mirrors.west.remove=true,stopped=true": "stopped",
-    f"{MIRROR},mirrors.west.tokenSecret=w": "access.adminSecret",
+    f"{MIRROR},mirrors.west.remote.credentialsSecret=w,mirrors.west.remote.caSecret=w": "credentialsSecret",
     f"{MIRROR},{SECURE}": "mirrors.west.tokenSecret",
     f"{MIRROR},{SECURE},mirrors.west.tokenSecret=a": "must differ",
     "mirrors.new.to=consul://a,mirrors.new.standby=true": "mirrors.new.standby",
@@ -204,7 +208,8 @@ class Chart(release.Namespace):
             ("1.2", "--set replicas=1,backup.enabled=true,backup.existingClaim=old,serviceMonitor.enabled=true"),
             ("x" * 53, "-f all.json"),
             ("x" * 53, "-f all.json --set mirrors.1.remove=true"),
-            ("quorate", f"--set {MIRROR}"),
+            ("x" * 53, "-f all.json --set access.adminSecret=,backup.tokenSecret=,dns.tokenSecret=,insecure=true"),
+            ("quorate", f"--set {MIRROR},mirrors.west.remote.credentialsSecret=west,clusterSecret=own"),
             ("1.2", f"--set '{ONLY_SYNC},sync.purge=true,sync.exportAs=service-entry,sync.export={{default/*}}'"),
         ]:
             with self.subTest(name=name, values=values):
@@ -212,6 +217,29 @@ class Chart(release.Namespace):
                 self.shell(f"helm template {name} deploy/helm {values} | {dry_run}")
         as_root = "--set podSecurityContext.runAsNonRoot=false"
         self.assertIn("PodSecurity", self.refused(f"helm template quorate deploy/helm {as_root} | {dry_run}"))
+
+    def test_only_members_reach_the_peer_port_and_everyone_their_other_ports(self):
+        for values in ("", "-f all.json"):
+            (policy,) = self.render(f"quorate deploy/helm {values}", "NetworkPolicy")
+            (members,) = self.render(f"quorate deploy/helm {values}", "StatefulSet")
+            selector = members["spec"]["selector"]
+            of_peers, of_clients = policy["spec"]["ingress"]
+            self.assertEqual(policy["spec"]["podSelector"], selector)
+            self.assertEqual(of_peers, {"from": [{"podSelector": selector}], "ports": [{"port": 7400}]})
+            ports = members["spec"]["template"]["spec"]["containers"][0]["ports"]
+            self.assertEqual(
+                {(port["port"], port.get("protocol")) for port in of_clients["ports"]},
+                {(port["containerPort"], port.get("protocol")) for port in ports if port["name"] != "peer"},
+            )
+        self.assertEqual(self.render("quorate deploy/helm --set networkPolicy.enabled=false", "NetworkPolicy"), [])
+
+    def test_no_secret_is_rendered_and_deployments_get_only_their_own_credentials(self):
+        chart = f"quorate deploy/helm --set '{SYNC},{MIRROR},backup.enabled=true'"
+        self.assertEqual(self.render(chart, "Secret"), [])
+        pods = [found["spec"]["template"]["spec"] for found in self.render(chart, "Deployment")]
+        sources = [volume["secret"] for pod in pods for volume in pod["volumes"] if "secret" in volume]
+        keys = [item["key"] for source in sources for item in source["items"]]
+        self.assertEqual(sorted(keys), ["backup.json", "mirror-west.json", "sync.json"])
 
     def test_wrong_values_get_an_error_that_names_them(self):
         for values, expected in WRONG_VALUES.items():

@@ -1,53 +1,23 @@
-"""Changes and failures of a cluster with TLS and enforced access, while a client writes."""
+"""Changes and failures of a closed cluster, while a client writes."""
 
 from __future__ import annotations
 
 import contextlib
-import itertools
 import json
 import ssl
 import threading
 import time
 
 import release
-from release import Release, manual
-from stand_in import eventually
+from release import Release, Writer, manual
+from stand_in import eventually, run
 
 UPGRADE = "helm upgrade quorate deploy/helm --reuse-values"
 
 
-class Writer:
-    """Registers one instance after the other through the Service, and records the acknowledged ones."""
-
-    def __init__(self, cluster: Release):
-        self.acknowledged: list[str] = []
-        self.cluster_ids: set[str] = set()
-        self._cluster = cluster
-        self._stopped = threading.Event()
-        self._thread = threading.Thread(target=self._write)
-        self._thread.start()
-
-    def stop(self) -> None:
-        self._stopped.set()
-        self._thread.join()
-
-    def wait_for_progress(self) -> None:
-        before = len(self.acknowledged)
-        eventually("further writes", lambda: len(self.acknowledged) >= before + 3)
-
-    def _write(self) -> None:
-        for number in itertools.count():
-            if self._stopped.wait(0.2):
-                return
-            with contextlib.suppress(AssertionError, OSError):
-                self.cluster_ids.add(self._cluster.register("written", f"write-{number}"))
-                self.acknowledged.append(f"write-{number}")
-
-
 class Operation(release.Namespace):
-    def setUp(self) -> None:
-        super().setUp()
-        self.follow(manual("TLS and tokens"))
+    def start(self, commands: list[str]) -> None:
+        self.follow(commands)
         self.cluster = Release(self)
         self.cluster_id = self.cluster.wait_for_voters(3)
         self.writer = Writer(self.cluster)
@@ -74,6 +44,7 @@ class Operation(release.Namespace):
         print(f"\nCOUNT: {len(self.writer.acknowledged)} acknowledged writes in Kubernetes, none lost", flush=True)
 
     def test_changes_and_failures_need_no_manual_step_and_lose_no_write(self):
+        self.start(release.installation())
         cluster = self.cluster
         self.assertEqual(cluster.request(cluster.service, "/v1/services", token=None)[0], 401)
         self.assertNotRegex(self.logs(), "chmod|variable .* has no effect")
@@ -81,7 +52,7 @@ class Operation(release.Namespace):
 
         with self.step("rolling restart", 3, restarts=True):
             old = [cluster.pod(ordinal) for ordinal in range(3)]
-            self.shell(f"{UPGRADE} --set settings.tls_client_ca_file=/etc/quorate/tls/ca.crt --wait")
+            self.shell(f"{UPGRADE} --set 'settings.tls_names={{quorate.example.com}}' --wait")
         for pod in old:
             self.assertTrue(pod.log.read_text().endswith("exit code 0\n"), pod.log)
         with self.step("3 to 5", 5):
@@ -100,14 +71,41 @@ class Operation(release.Namespace):
             eventually("a new member", lambda: cluster.members()[cluster.host(1)]["id"] != lost)
         with self.step("all pods deleted", 3, restarts=True):
             cluster.delete_pods(0, 1, 2)
-        with self.step("renewed Secrets", 3):
-            self.renew_secrets()
-        with self.step("an eviction after the renewal", 3, restarts=True):
+        with self.step("a rotation", 3):
+            self.rotate_secret()
+        with self.step("an eviction after the rotation", 3, restarts=True):
             self.evict_one_pod_of_two()
 
         self.assert_nothing_is_lost(3)
         members = [pod for pod in self.pods() if pod.name.removeprefix("quorate-").isdigit()]
         self.assertEqual([pod.log.name for pod in members if pod.restarts], [], "members have crashed")
+
+    def rotate_secret(self) -> None:
+        cluster = self.cluster
+        copy, *store = manual("Cluster secret")
+        self.follow([copy, "quorate secret create new.secret"])
+        old, new = ((self.directory / f"{name}.secret").read_text() for name in ("quorate", "new"))
+        backup = self.newest("quorate-backup")
+        for text in (old + new, new + old, new):
+            (self.directory / "quorate.secret").write_text(text)
+            self.follow(store)
+            cluster.trust_secret()
+            self.assertEqual(self.secret("quorate-chart-credentials", "ca.crt"), cluster.authority.read_text())
+            self.writer.wait_for_progress()
+        eventually("the new credentials", lambda: run(*backup.enter, "quorate", "status"))
+
+    def test_released_chart_with_own_certificates_upgrades_rolls_back_and_renews_them(self):
+        *preparation, installation = manual("Own certificates")
+        self.start([*preparation, self.with_released_chart(installation)])
+        upgrade = installation.replace("helm install", "helm upgrade")
+        verify = "--set settings.tls_client_ca_file=/etc/quorate/tls/ca.crt"
+        for command in (upgrade, "helm rollback quorate --wait", f"{upgrade} --reuse-values {verify}"):
+            with self.step(command, 3, restarts=True):
+                self.shell(command)
+        with self.step("renewed Secrets", 3):
+            self.renew_secrets()
+        self.assertNotIn("quorate-cluster-secret", self.shell("kubectl get secrets"))
+        self.assert_nothing_is_lost(3)
 
     def renew_secrets(self) -> None:
         cluster, old_token = self.cluster, self.cluster.token
@@ -143,6 +141,7 @@ class Operation(release.Namespace):
         eventually("a new pod", lambda: self.cluster.pod(0) is not old)
 
     def test_shrinking_leaves_no_dead_voter_and_needs_all_remaining_members(self):
+        self.start(release.installation())
         cluster = self.cluster
         with self.step("3 to 5", 5):
             self.shell(f"{UPGRADE} --set replicas=5 --wait")

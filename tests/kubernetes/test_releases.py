@@ -6,11 +6,14 @@ import contextlib
 import http.client
 import json
 import socket
+import ssl
 import struct
 
 import release
-from release import Release, manual
+from release import Release, Writer, manual
 from stand_in import eventually
+
+INSTALL = "helm install quorate deploy/helm --wait"
 
 
 def resolves(address: str, port: int, name: str) -> bool:
@@ -29,16 +32,30 @@ class Releases(release.Namespace):
         (port,) = (port["port"] for port in found["ports"] if port["name"] == port_name)
         return [item["addresses"][0] for item in found["endpoints"] if item["conditions"]["ready"]], port
 
-    def test_options_work_with_the_tokens_of_their_secrets_and_dns_without_a_quorum(self):
-        *preparation, installation = manual("TLS and tokens")
+    def assert_prometheus_can_scrape(self, cluster: Release) -> None:
+        """Connects to the address of a pod, with the settings of the ServiceMonitor."""
+        for endpoint in self.get("servicemonitor/quorate")["spec"]["endpoints"]:
+            settings = endpoint["tlsConfig"]
+            tls = ssl.create_default_context(cadata=self.secret(**settings["ca"]["secret"]))
+            token = self.secret(**endpoint["authorization"]["credentials"])
+            with contextlib.closing(http.client.HTTPConnection(cluster.pod(0).address, 7300, timeout=10)) as connection:
+                connection.connect()
+                connection.sock = tls.wrap_socket(connection.sock, server_hostname=settings["serverName"])
+                connection.request("GET", endpoint["path"], headers={"Authorization": f"Bearer {token}"})
+                self.assertIn("quorate_", connection.getresponse().read().decode())
+            self.assertEqual(cluster.request(cluster.service, "/v1/tokens", token=token)[0], 403)
+
+    def test_options_work_with_their_own_tokens_and_dns_without_a_quorum(self):
+        *preparation, installation = release.installation()
         self.follow(preparation)
         self.define_monitoring_kinds()
-        tokens = {name: self.put_token(name) for name in ("dns", "consul", "eureka", "metrics")}
+        for name in ("consul", "eureka"):
+            self.put_token(name)
         options = {
-            "dns": {"enabled": True, "tokenSecret": "quorate-dns"},
+            "dns": {"enabled": True},
             "consul": {"enabled": True, "tokenSecret": "quorate-consul"},
             "eureka": {"enabled": True, "tokenSecret": "quorate-eureka"},
-            "serviceMonitor": {"enabled": True, "tokenSecret": "quorate-metrics"},
+            "serviceMonitor": {"enabled": True},
             "prometheusRule": {"enabled": True},
             "xds": {"enabled": True},
             "settings": {"min_free_disk_bytes": 268435456, "allowed_hosts": ["a.example.com", "b.example.com"]},
@@ -60,13 +77,15 @@ class Releases(release.Namespace):
         eureka = {"port": self.endpoints("quorate", "eureka")[1], "token": None}
         eventually("the Eureka API", lambda: "web-1" in cluster.request(cluster.service, "/eureka/apps", **eureka)[1])
         self.assertEqual(cluster.request(cluster.service, "/eureka/apps/WEB/web-1", method="DELETE", **eureka)[0], 403)
-        self.assertEqual(cluster.request(cluster.service, "/v1/snapshot", token=tokens["dns"])[0], 403)
+        of_dns = self.secret("quorate-chart-credentials", "dns.token")
+        self.assertEqual(cluster.request(cluster.service, "/v1/snapshot", token=of_dns)[0], 403)
         self.assertEqual(cluster.request(f"quorate-xds.{self.namespace}.svc", "/livez")[0], 200)
-        self.assertIn("quorate_ready", cluster.request(cluster.service, "/metrics", token=tokens["metrics"])[1])
+        self.assert_prometheus_can_scrape(cluster)
 
-        renewed = self.put_token("dns")
+        self.shell("kubectl delete secret quorate-chart-credentials")
         self.shell("helm upgrade quorate deploy/helm --reuse-values --wait --wait-for-jobs")
-        cluster.execute(0, "token", "revoke", tokens["dns"].split("_")[1], "--wait", "--wait-timeout", "60s")
+        renewed = self.secret("quorate-chart-credentials", "dns.token")
+        cluster.execute(0, "token", "revoke", of_dns.split("_")[1], "--wait", "--wait-timeout", "60s")
         self.assertEqual(cluster.request(cluster.service, "/v1/services", token=renewed)[0], 200)
         eventually("DNS", lambda: all(resolves(address, port, "web.service.quorate") for address in addresses))
 
@@ -79,23 +98,20 @@ class Releases(release.Namespace):
             self.assertTrue(resolves(survivor, port, "web.service.quorate"))
 
     def test_mirror_of_the_manual_copies_from_a_secure_cluster_and_removes_its_copies(self) -> None:
-        *preparation, installation = manual("TLS and tokens")
+        *preparation, installation = release.installation()
         self.follow([*preparation, "echo 'replicas: 1' >>values.yaml", installation])
-        # The other cluster shares the CA and the administrator's token, so that `Release` can use it.
-        host = f"quorate-west.{self.namespace}.svc"
-        members = f"'*.quorate-west-members.{self.namespace}.svc'"
-        self.shell("mkdir west && cp certificates/ca*.pem west && cp west/ca.pem west-ca.pem")
-        self.shell(f"quorate tls issue server --dir west {host} {members}")
-        files = {"ca.crt": "west/ca.pem", "tls.crt": "west/server.pem", "tls.key": "west/server-key.pem"}
-        self.put_secret("west-server", files)
-        values = "backup.enabled=false,tls.serverSecret=west-server"
-        self.shell(f"helm install west deploy/helm -f values.yaml --set {values} --wait")
+        # The other cluster has a Secret of the user.
+        self.shell("quorate secret create west.secret")
+        self.put_secret("west-secret", {"quorate.secret": "west.secret"})
+        self.shell("helm install west deploy/helm --set replicas=1,clusterSecret=west-secret --wait")
+        self.assertNotIn("quorate-west-cluster-secret", self.shell("kubectl get secrets"))
         east, west = Release(self), Release(self, "quorate-west")
         eventually("a write", lambda: west.register("web", "web-1"))
         west.execute(0, "role", "set", "export", "read default/*")
-        (self.directory / "source.token").write_text(west.execute(0, "token", "create", "--role", "export"))
+        credentials = west.execute(0, "token", "create", "--role=export", "--credentials=-")
+        (self.directory / "west.json").write_text(credentials)
 
-        *start, removal = (command.replace("west.example.com", host) for command in manual("Mirrors"))
+        *start, removal = (command.replace("west.example.com", west.service) for command in manual("Mirrors"))
         self.follow(start)
         self.assertEqual(east.instances(0, "web"), {"west.web-1"})
         (address,), port = self.endpoints("quorate-mirrors", "http")
@@ -109,11 +125,12 @@ class Releases(release.Namespace):
         self.assertEqual(east.instances(0, "web"), {"web-2"})
 
     def test_default_release_survives_a_wrong_setting_and_a_new_installation(self):
-        (installation,) = (command for command in manual("Install") if command.startswith("helm"))
-        self.follow([installation])
+        self.shell(INSTALL)
         cluster = Release(self)
         cluster_id = cluster.wait_for_voters(3)
         eventually("a write", lambda: cluster.register("web", "web-1"))
+        self.assertEqual(cluster.request(cluster.service, "/v1/services", token=None)[0], 401)
+        self.assert_application_gets_credentials()
 
         self.shell("helm upgrade quorate deploy/helm --reuse-values --set settings.log_levle=debug")
         eventually("the error", lambda: "log_levle" in self.shell("kubectl logs quorate-2"))
@@ -127,14 +144,26 @@ class Releases(release.Namespace):
         self.assertEqual(cluster.wait_for_voters(3), cluster_id)
 
         self.shell("helm uninstall quorate --cascade foreground --wait=legacy")
-        self.follow([installation])
+        self.shell(INSTALL)
         self.assertEqual(cluster.wait_for_voters(3), cluster_id)
         self.assertEqual(cluster.instances(0, "web"), {"web-1", "web-2"})
 
         self.shell("helm uninstall quorate --cascade foreground --wait=legacy")
+        self.shell("kubectl delete secret quorate-cluster-secret")
+        self.assertIn("restore it from your copy", self.refused(INSTALL))
         self.shell("kubectl delete pvc --all")
-        self.follow([installation])
-        self.assertNotEqual(cluster.wait_for_voters(3), cluster_id)
+        self.shell(INSTALL.replace("install", "upgrade"))
+        self.assertNotEqual(Release(self).wait_for_voters(3), cluster_id)
+
+    def assert_application_gets_credentials(self) -> None:
+        self.follow(manual("Credentials for applications"))
+        credentials = self.secret("web-quorate", "credentials.json")
+        self.assertIn(f"quorate.{self.namespace}.svc:7300", json.loads(credentials)["endpoints"][0])
+        (self.directory / "web.json").write_text(credentials)
+        self.assertIn("web-1", self.shell("QUORATE_CREDENTIALS=web.json quorate instances web --timeout 60s"))
+        self.refused("QUORATE_CREDENTIALS=web.json quorate token list")
+        for name in (f"quorate.{self.namespace}", f"quorate.{self.namespace}.svc"):
+            self.shell(f"quorate --tls-ca-file quorate-ca.pem --endpoints {name} status --ready --timeout 60s")
 
     def test_two_releases_with_long_names_stay_apart_and_grow_from_one_member(self):
         clusters = []
@@ -156,7 +185,7 @@ class Releases(release.Namespace):
         self.assertEqual(self.logs().count("bootstrapping a cluster"), 2)
 
     def test_shrinking_to_one_member_survives_failed_attempts(self):
-        self.follow(command for command in manual("Install") if command.startswith("helm"))
+        self.shell(INSTALL)
         cluster = Release(self)
         cluster_id = cluster.wait_for_voters(3)
         shrink = "helm upgrade quorate deploy/helm --reuse-values --set replicas=1"
@@ -180,13 +209,30 @@ class Releases(release.Namespace):
         self.shell("helm rollback quorate --wait")
         self.assertEqual(cluster.wait_for_voters(3), cluster_id)
 
-    def test_manual_secures_a_running_cluster(self):
-        self.follow(command for command in manual("Install") if command.startswith("helm"))
-        cluster_id = Release(self).wait_for_voters(3)
-        *upgrades, enforcement = manual("Secure a running cluster")
-        self.follow(manual("TLS and tokens")[:-1] + upgrades)
+    def test_released_open_cluster_is_refused_by_default_and_the_manual_closes_it(self):
+        *preparation, installation = release.installation()
+        self.follow([*preparation, self.with_released_chart(installation)])
+        anonymous = Release(self, is_open=True)
+        cluster_id = anonymous.wait_for_voters(3)
+        eventually("a write", lambda: anonymous.register("web", "web-1"))
+        keep_open, *close = manual("Upgrade an open installation")
+
+        before = self.get("statefulset/quorate")["spec"]
+        for command in (close[-1], "helm upgrade quorate deploy/helm --reuse-values --set clusterSecret=own"):
+            self.assertIn("with the value insecure=true", self.refused(command))
+        self.assertEqual(self.get("statefulset/quorate")["spec"], before)
+
+        writer = Writer(anonymous)
+        self.addCleanup(writer.stop)
+        self.follow([keep_open])
+        self.assertEqual(anonymous.wait_for_voters(3), cluster_id)
+        writer.wait_for_progress()
+        writer.stop()
+
         cluster = Release(self)
+        self.follow(close)
         self.assertEqual(cluster.wait_for_voters(3), cluster_id)
-        self.assertEqual(cluster.request(cluster.service, "/v1/services", token=None)[0], 200)
-        cluster.execute(0, *enforcement.split(" -- quorate ")[1].split())
-        eventually("a refusal", lambda: cluster.request(cluster.service, "/v1/services", token=None)[0] == 401)
+        self.assertEqual(cluster.instances(0, "web"), {"web-1"})
+        self.assertEqual(set(writer.acknowledged) - cluster.instances(0, "written"), set())
+        self.assertEqual(cluster.request(cluster.service, "/v1/services", token=None)[0], 401)
+        self.assertEqual([cluster.pod(ordinal).restarts for ordinal in range(3)], [0] * 3)

@@ -17,7 +17,7 @@ OBSERVATION = 15
 class Restore(release.Namespace):
     def setUp(self) -> None:
         super().setUp()
-        *preparation, installation = manual("TLS and tokens")
+        *preparation, installation = release.installation()
         self.follow(preparation)
         values = yaml.safe_load((self.directory / "values.yaml").read_text())
         values["backup"].update(every="5s", keep=1000)

@@ -38,23 +38,26 @@ spec:
   {{- $spec | nindent 2 }}
 {{- end }}
 
-{{/* The image for the steps of the chart that older versions lack. */}}
-{{- define "quorate.jobImage" -}}
-{{- $tag := .Values.image.tag -}}
-{{ .Values.image.repository }}:{{ ternary .Chart.AppVersion $tag (regexMatch "^(v?0[.][0-3][.].*)?$" $tag) }}
+{{/* The fields of a container that runs a step of the chart in Kubernetes. The caller adds `args`. */}}
+{{- define "quorate.step" -}}
+{{ include "quorate.container" . }}
+resources: {{ toJson .Values.toolResources }}
+command: [quorate-kubernetes]
+env:
+  - {{ include "quorate.namespaceVariable" . }}
 {{- end }}
 
 {{/* Takes the root and arguments. Returns a container that runs `member keep` with the current variables. */}}
 {{- define "quorate.keep" -}}
 {{- $root := first . -}}
 {{- $name := include "quorate.name" $root -}}
-{{- $secrets := dict "ca" $root.Values.tls.serverSecret "client" $root.Values.access.adminSecret -}}
+{{- $secrets := include "quorate.adminSecrets" $root | fromJson -}}
 name: keep
 args: {{ concat (list "member" "keep" "--timeout=30s") (rest .) | toJson }}
 envFrom:
   - configMapRef: {name: {{ $name }}-members, optional: {{ has "--demote" (rest .) }}}
   - configMapRef: {name: {{ $name }}-created, optional: true}
-{{ set (include "quorate.client" (list $root $secrets) | fromYaml) "image" (include "quorate.jobImage" $root) | toYaml }}
+{{ include "quorate.client" (list $root $secrets) }}
 {{- end }}
 
 {{/*
@@ -65,9 +68,7 @@ join, and create no empty cluster even if all volumes are lost.
 {{- $root := first . -}}
 {{- $name := include "quorate.name" $root -}}
 name: record
-{{ set (include "quorate.container" $root | fromYaml) "image" (include "quorate.jobImage" $root) | toYaml }}
-resources: {{ toJson $root.Values.toolResources }}
-command: [quorate-kubernetes]
+{{ include "quorate.step" $root }}
 args:
   - record
   - --namespace=$(POD_NAMESPACE)
@@ -80,8 +81,6 @@ args:
   {{- end }}
 envFrom:
   - configMapRef: {name: {{ $name }}-members}
-env:
-  - {{ include "quorate.namespaceVariable" $root }}
 {{- end }}
 
 {{/* Takes the root, a suffix of the name, and the spec of a pod that removes what a Deployment has written. */}}

@@ -45,23 +45,26 @@ securityContext:
   capabilities: {drop: [ALL]}
 {{- end }}
 
-{{/* Takes a map from names of volumes to Secrets, which may be empty. Returns items of `volumes`. */}}
+{{/*
+Takes a map from names of volumes to Secrets, which may be empty. Returns items of `volumes`. The name of a volume
+determines its files. SECRET/KEY takes the only file from another key.
+*/}}
 {{- define "quorate.secretVolumes" -}}
+{{- $certificate := list "ca.crt" "tls.crt" "tls.key" }}
+{{- $files := dict "cluster-secret" (list "quorate.secret") "tls" $certificate "peer-tls" $certificate
+    "credentials" (list "credentials.json") "remote-credentials" (list "credentials.json")
+    "ca" (list "ca.crt") "remote-ca" (list "ca.crt") "remote-cert" (rest $certificate) }}
 {{- range $volume, $secret := . }}
 {{- if $secret }}
+{{- $source := split "/" $secret }}
 - name: {{ $volume }}
   secret:
-    secretName: {{ quote $secret }}
+    secretName: {{ quote $source._0 }}
     defaultMode: 288 # 0440
-    {{- if has $volume (list "ca" "remote-ca") }}
-    items: [{key: ca.crt, path: ca.crt}]
-    {{- else if eq $volume "remote-cert" }}
-    items: [{key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}]
-    {{- else if has $volume (list "tls" "peer-tls") }}
-    items: [{key: ca.crt, path: ca.crt}, {key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}]
-    {{- else }}
-    items: [{key: token, path: token}]
-    {{- end }}
+    items:
+      {{- range get $files $volume | default (list "token") }}
+      - {key: {{ $source._1 | default . }}, path: {{ . }}}
+      {{- end }}
 {{- end }}
 {{- end }}
 {{- end }}
@@ -76,8 +79,8 @@ securityContext:
 {{- end }}
 
 {{/*
-Takes the root and a map of Secrets with the volumes `ca` and `client`. Returns the fields of a container that runs a
-client command. The list `volumeMounts` comes last, so that the caller can add items.
+Takes the root and a map of Secrets from _access.tpl. Returns the fields of a container that runs a client command.
+The list `volumeMounts` comes last, so that the caller can add items.
 */}}
 {{- define "quorate.client" -}}
 {{- $root := index . 0 -}}
@@ -87,12 +90,7 @@ resources: {{ toJson $root.Values.toolResources }}
 env:
   - {{ include "quorate.namespaceVariable" $root }}
   - {name: QUORATE_ENDPOINTS, value: {{ include "quorate.addresses" (list $root $root.Values.replicas 7300) | quote }}}
-  {{- if $secrets.ca }}
-  - {name: QUORATE_TLS_CA_FILE, value: /etc/quorate/ca/ca.crt}
-  {{- end }}
-  {{- if $secrets.client }}
-  - {name: QUORATE_TOKEN_FILE, value: /etc/quorate/client/token}
-  {{- end }}
+  {{- include "quorate.secretVariables" $secrets | indent 2 }}
 volumeMounts:
   {{- include "quorate.secretMounts" $secrets | indent 2 }}
 {{- end }}

@@ -1,6 +1,6 @@
 {{- include "quorate.defaults" . -}}
 {{- if .Values.backup.enabled }}
-{{- $secrets := dict "ca" .Values.tls.serverSecret "client" .Values.backup.tokenSecret }}
+{{- $secrets := include "quorate.userSecrets" (list . "backup" .Values.backup.tokenSecret) | fromJson }}
 {{- if not .Values.backup.existingClaim -}}
 apiVersion: v1
 kind: PersistentVolumeClaim

@@ -11,10 +11,12 @@
 {{- fail "sync.only and sync.purge need sync.enabled" -}}
 {{- else if and .purge (include "quorate.stopped" $) -}}
 {{- fail "sync.purge cannot run while `stopped` or restore.snapshot stops all pods" -}}
-{{- else if and .only (not .endpoints) -}}
-{{- fail "sync.only needs sync.endpoints, the client addresses of the Quorate cluster" -}}
-{{- else if and (or .endpoints .caSecret) (not .only) -}}
-{{- fail "sync.endpoints and sync.caSecret need sync.only: otherwise the sync uses the members of this release" -}}
+{{- else if and .only (not .credentialsSecret) (not .endpoints) -}}
+{{- fail "sync.only needs sync.credentialsSecret, or the client addresses of the Quorate cluster in sync.endpoints" -}}
+{{- else if and (or .credentialsSecret .endpoints .caSecret) (not .only) -}}
+{{- fail "sync.credentialsSecret, sync.endpoints and sync.caSecret need sync.only: otherwise the sync uses the members of this release" -}}
+{{- else if and .credentialsSecret (or .caSecret .tokenSecret) -}}
+{{- fail "sync.credentialsSecret replaces sync.caSecret and sync.tokenSecret: unset them" -}}
 {{- end -}}
 {{- end -}}
 
@@ -22,6 +24,7 @@
 {{- range $name, $mirror := .Values.mirrors -}}
 {{- $path := print "mirrors." $name -}}
 {{- $isConsul := regexMatch "^consul([+]https)?://" ($mirror.from | default $mirror.to | toString) -}}
+{{- $remote := default dict $mirror.remote -}}
 {{- if eq (hasKey $mirror "from") (hasKey $mirror "to") -}}
 {{- fail (printf "%s needs either `from` or `to`, the address of the other registry" $path) -}}
 {{- else if and $isConsul $mirror.to (gt (int $mirror.replicas) 1) -}}
@@ -30,6 +33,8 @@
 {{- fail (printf "%s.standby needs a Quorate cluster as its target: Consul has no standby copies" $path) -}}
 {{- else if and $isConsul (gt (len (default list $mirror.namespaces)) 1) -}}
 {{- fail (printf "%s.namespaces must have one namespace, because Consul has none" $path) -}}
+{{- else if and $remote.credentialsSecret (or $isConsul $remote.tokenSecret $remote.caSecret) -}}
+{{- fail (printf "%s.remote.credentialsSecret is for a Quorate cluster, and replaces tokenSecret and caSecret there" $path) -}}
 {{- else if and $mirror.remove (include "quorate.stopped" $) -}}
 {{- fail (printf "%s.remove cannot run while `stopped` or restore.snapshot stops all pods" $path) -}}
 {{- end -}}
@@ -37,9 +42,10 @@
 {{- end -}}
 
 {{- if .Values.sync.only -}}
-{{- $forMembers := dict "access.adminSecret" $access.adminSecret "tls.serverSecret" .Values.tls.serverSecret
+{{- $forMembers := dict "clusterSecret" .Values.clusterSecret "insecure" .Values.insecure
+    "access.adminSecret" $access.adminSecret "tls.serverSecret" .Values.tls.serverSecret
     "tls.peerSecret" .Values.tls.peerSecret "restore.snapshot" .Values.restore.snapshot "mirrors" .Values.mirrors -}}
-{{- range $name, $option := omit .Values "sync" "mirrors" "serviceMonitor" "prometheusRule" "global" -}}
+{{- range $name, $option := omit .Values "sync" "mirrors" "serviceMonitor" "prometheusRule" "networkPolicy" "global" -}}
 {{- if kindIs "map" $option }}{{ $_ := set $forMembers (print $name ".enabled") $option.enabled }}{{ end -}}
 {{- end -}}
 {{- range $name, $value := $forMembers -}}
@@ -49,6 +55,14 @@
 {{- end -}}
 {{- end -}}
 
+{{- if and $access.adminSecret .Values.clusterSecret -}}
+{{- fail "access.adminSecret replaces the cluster secret: unset it or clusterSecret" -}}
+{{- end -}}
+
+{{- if and (include "quorate.clusterSecret" .) (regexMatch "^v?0[.][0-4][.]" .Values.image.tag) -}}
+{{- fail (printf "image.tag %s is too old for the cluster secret: unset it, or use the chart of that version" .Values.image.tag) -}}
+{{- end -}}
+
 {{- $requiresPeerTls := and .Values.tls.peerSecret (ne (toString .Values.settings.peer_tls_mode) "optional") -}}
 {{- if and $access.adminSecret (not $requiresPeerTls) (not $access.peerNetworkIsPrivate) -}}
 {{- fail "access.adminSecret needs tls.peerSecret without settings.peer_tls_mode=optional, because tokens do not protect the peer port; if only members can reach port 7400, set access.peerNetworkIsPrivate instead" -}}
@@ -56,11 +70,8 @@
 
 {{- $users := dict (toString $access.adminSecret) "access.adminSecret" -}}
 {{- range $name, $option := $options -}}
-{{- if and $option.enabled $option.tokenSecret (not $access.adminSecret) -}}
-{{- fail (printf "%s.tokenSecret needs access.adminSecret" $name) -}}
-{{- end -}}
 {{- if and $option.enabled $access.adminSecret (not $option.tokenSecret) (not (has $name (list "consul" "eureka"))) -}}
-{{- fail (printf "%s.tokenSecret is required with access.adminSecret: see docs/kubernetes.md#options" $name) -}}
+{{- fail (printf "%s.tokenSecret is required with access.adminSecret: see docs/kubernetes.md#own-certificates" $name) -}}
 {{- end -}}
 {{- if and $option.enabled $option.tokenSecret -}}
 {{- with get $users $option.tokenSecret -}}
@@ -82,7 +93,7 @@
     "listen_client" "listen_peer" "listen_dns" "listen_consul" "listen_eureka" "advertise_client" "advertise_peer"
     "tls_cert_file" "tls_key_file" "peer_tls_cert_file" "peer_tls_key_file" "peer_tls_client_ca_file"
     "admin_token_file" "dns_token_file" "consul_token_file" "eureka_token_file"
-    "enforce_access" "peer_network_is_private" -}}
+    "secret_file" "insecure" "enforce_access" "peer_network_is_private" -}}
 {{- range $key, $_ := .Values.settings -}}
 {{- if has $key $owned -}}
 {{- fail (printf "settings.%s is not allowed, because the chart controls this key: see its values.yaml" $key) -}}

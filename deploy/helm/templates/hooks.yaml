@@ -6,7 +6,7 @@ read the current numbers from ConfigMaps when they run. They need no quorum unle
 
 {{- /* Argo CD runs this Job before the first deployment too, so it requires no other object. */ -}}
 {{- define "quorate.shrinkJob" -}}
-{{- $secrets := dict "ca" .Values.tls.serverSecret "client" .Values.access.adminSecret -}}
+{{- $secrets := include "quorate.adminSecrets" . | fromJson -}}
 {{- $kept := include "quorate.addresses" (list . .Values.replicas 7400) -}}
 # The Job ends before Helm's default timeout, so that it demotes no member after a failed upgrade.
 activeDeadlineSeconds: 270
@@ -31,7 +31,7 @@ template:
 {{- define "quorate.recordJob" -}}
 {{- $root := first . -}}
 {{- $isHook := eq (index . 1) "hook" -}}
-{{- $secrets := dict "ca" $root.Values.tls.serverSecret "client" $root.Values.access.adminSecret -}}
+{{- $secrets := include "quorate.adminSecrets" $root | fromJson -}}
 {{- $keep := list $root (include "quorate.currentPeers" $root) (index . 2) "--if-fewer-than=$(CONFIRMED_REPLICAS)" -}}
 {{- /* The other Job outlasts any wait for nodes, volumes or Secrets. */ -}}
 backoffLimit: {{ ternary 6 100000 $isHook }}
@@ -64,6 +64,9 @@ rules:
   - {apiGroups: [""], resources: [configmaps], resourceNames: [{{ $name }}-members], verbs: [get]}
   # Some clusters require `delete` for setting an owner.
   - {apiGroups: [""], resources: [configmaps], resourceNames: [{{ $name }}-created], verbs: [create, patch, delete]}
+  {{- if include "quorate.clusterSecret" . }}
+  - {apiGroups: [""], resources: [secrets], resourceNames: [{{ include "quorate.credentialsSecret" . }}], verbs: [get, create, patch]}
+  {{- end }}
   {{- if .Values.restore.snapshot }}
   - {apiGroups: [""], resources: [persistentvolumeclaims], resourceNames: [data-{{ $name }}-0], verbs: [create, patch]}
   {{- end }}

@@ -4,14 +4,16 @@
 {{- $labels := include "quorate.labels" (list . "member") | fromYaml }}
 {{- $host := print "$(POD_NAME)." (include "quorate.domain" .) }}
 {{- $listen := .Values.listenAddress }}
+{{- $clusterSecret := include "quorate.clusterSecret" . }}
 {{- $secrets := dict
+    "cluster-secret" $clusterSecret
     "tls" .Values.tls.serverSecret
     "peer-tls" .Values.tls.peerSecret
     "admin" .Values.access.adminSecret
-    "dns" (and .Values.dns.enabled .Values.dns.tokenSecret)
+    "dns" (and .Values.dns.enabled (include "quorate.token" (list . "dns" .Values.dns.tokenSecret)))
     "consul" (and .Values.consul.enabled .Values.consul.tokenSecret)
     "eureka" (and .Values.eureka.enabled .Values.eureka.tokenSecret) }}
-{{- $scheme := ternary "HTTP" "HTTPS" (empty $secrets.tls) }}
+{{- $scheme := ternary "HTTP" "HTTPS" (empty (or $clusterSecret $secrets.tls)) }}
 {{- $settings := "" }}
 {{- range $key, $value := .Values.settings }}
 {{- $settings = printf "%s%s = %s\n" $settings $key (toJson $value) }}
@@ -25,10 +27,6 @@ data:
   REPLICAS: {{ quote .Values.replicas }}
   {{- range until 7 }}
   ORDINAL_{{ . }}: {{ mod . $.Values.replicas | quote }}
-  {{- end }}
-  # For the pods of the chart 0.3.0, during an upgrade or a rollback.
-  {{- range $key, $port := dict "PEERS" 7400 "ENDPOINTS" 7300 }}
-  {{ $key }}: {{ include "quorate.addresses" (list $ $.Values.replicas $port) | replace "$(POD_NAMESPACE)" $.Release.Namespace }}
   {{- end }}
   # More than any cluster has. {{ $name }}-created overrides it once the cluster is complete.
   CONFIRMED_REPLICAS: "8"
@@ -135,6 +133,13 @@ spec:
             {{- if .Values.dns.enabled }}
             - {name: QUORATE_LISTEN_DNS, value: "{{ $listen }}:7600"}
             {{- end }}
+            {{- if $clusterSecret }}
+            - {name: QUORATE_SECRET_FILE, value: /etc/quorate/cluster-secret/quorate.secret}
+            - {name: QUORATE_TLS_NAMES, value: {{ include "quorate.tlsNames" . | quote }}}
+            {{- end }}
+            {{- if .Values.insecure }}
+            - {name: QUORATE_INSECURE, value: "true"}
+            {{- end }}
             {{- if $secrets.tls }}
             - {name: QUORATE_TLS_CERT_FILE, value: /etc/quorate/tls/tls.crt}
             - {name: QUORATE_TLS_KEY_FILE, value: /etc/quorate/tls/tls.key}
@@ -162,7 +167,7 @@ spec:
             {{- end }}
             # For client commands in `kubectl exec`.
             - {name: QUORATE_ENDPOINTS, value: "{{ $host }}:7300"}
-            {{- if $secrets.tls }}
+            {{- if and $secrets.admin $secrets.tls }}
             - {name: QUORATE_TLS_CA_FILE, value: /etc/quorate/tls/ca.crt}
             {{- end }}
             {{- if $secrets.admin }}

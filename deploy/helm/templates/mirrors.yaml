@@ -4,8 +4,9 @@
 {{- $root := index . 0 -}}
 {{- $mirror := get $root.Values.mirrors (index . 1) -}}
 {{- $remote := default dict $mirror.remote -}}
-{{- $secrets := dict "ca" $root.Values.tls.serverSecret "client" $mirror.tokenSecret
-    "remote-ca" $remote.caSecret "remote-cert" $remote.certSecret "remote" $remote.tokenSecret -}}
+{{- $local := include "quorate.userSecrets" (list $root (print "mirror-" (index . 1)) $mirror.tokenSecret) | fromJson -}}
+{{- $secrets := merge $local (dict "remote-credentials" $remote.credentialsSecret
+    "remote-ca" $remote.caSecret "remote-cert" $remote.certSecret "remote" $remote.tokenSecret) -}}
 {{- $client := include "quorate.client" (list $root $secrets) | fromYaml -}}
 {{- $_ := set $client "resources" ($mirror.resources | default (dict "requests" (dict "cpu" "50m" "memory" "128Mi"))) -}}
 {{ include "quorate.pod" $root }}
@@ -20,6 +21,9 @@ containers:
       - {{ index . 1 | quote }}
       {{- range $flag, $address := pick $mirror "from" "to" }}
       - {{ printf "--%s=%s" $flag $address | quote }}
+      {{- if $remote.credentialsSecret }}
+      - --{{ $flag }}-credentials=/etc/quorate/remote-credentials/credentials.json
+      {{- end }}
       {{- end }}
       - --namespaces={{ $mirror.namespaces | default (list "default") | join "," }}
       {{- if not $mirror.remove }}

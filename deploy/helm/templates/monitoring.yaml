@@ -1,6 +1,13 @@
 {{- include "quorate.defaults" . -}}
 {{- $job := include "quorate.prometheusJob" . }}
-{{- if and .Values.serviceMonitor.enabled (not .Values.sync.only) -}}
+{{- if and .Values.serviceMonitor.enabled (not .Values.sync.only) }}
+{{- $token := include "quorate.token" (list . "metrics" .Values.serviceMonitor.tokenSecret) | split "/" }}
+{{- $ca := .Values.tls.serverSecret }}
+{{- $serverName := printf "%s.%s.svc" (include "quorate.name" .) .Release.Namespace }}
+{{- if include "quorate.clusterSecret" . }}
+{{- $ca = include "quorate.credentialsSecret" . }}
+{{- $serverName = "cluster.quorate" }}
+{{- end -}}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
@@ -29,16 +36,16 @@ spec:
         - {action: replace, targetLabel: job, replacement: {{ $scrapeJob }}}
         # The address of a pod changes with each restart.
         - {action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
-      {{- with $.Values.tls.serverSecret }}
+      {{- with $ca }}
       scheme: https
       tlsConfig:
-        serverName: {{ include "quorate.name" $ }}.{{ $.Release.Namespace }}.svc
+        serverName: {{ $serverName }}
         ca:
           secret: {name: {{ quote . }}, key: ca.crt}
       {{- end }}
-      {{- with $.Values.serviceMonitor.tokenSecret }}
+      {{- if $token._0 }}
       authorization:
-        credentials: {name: {{ quote . }}, key: token}
+        credentials: {name: {{ quote $token._0 }}, key: {{ $token._1 | default "token" }}}
       {{- end }}
     {{- end }}
 {{- end }}

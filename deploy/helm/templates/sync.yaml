@@ -3,7 +3,10 @@
 {{- define "quorate.syncPod" -}}
 {{- $root := index . 0 -}}
 {{- $sync := $root.Values.sync -}}
-{{- $secrets := dict "ca" ($sync.caSecret | default $root.Values.tls.serverSecret) "client" $sync.tokenSecret -}}
+{{- $secrets := include "quorate.userSecrets" (list $root "sync" $sync.tokenSecret) | fromJson -}}
+{{- if $sync.only -}}
+{{- $secrets = dict "credentials" $sync.credentialsSecret "ca" $sync.caSecret "client" $sync.tokenSecret -}}
+{{- end -}}
 {{ include "quorate.podWithAccount" (list $root "-sync") }}
 volumes:
   {{- include "quorate.secretVolumes" $secrets | indent 2 }}
@@ -31,18 +34,12 @@ containers:
     resources: {{ toJson $sync.resources }}
     env:
       - {{ include "quorate.namespaceVariable" $root }}
-      - name: QUORATE_ENDPOINTS
-        {{- if $sync.only }}
-        value: {{ join "," $sync.endpoints | quote }}
-        {{- else }}
-        value: {{ include "quorate.addresses" (list $root $root.Values.replicas 7300) | quote }}
-        {{- end }}
-      {{- if $secrets.ca }}
-      - {name: QUORATE_TLS_CA_FILE, value: /etc/quorate/ca/ca.crt}
+      {{- if not $sync.only }}
+      - {name: QUORATE_ENDPOINTS, value: {{ include "quorate.addresses" (list $root $root.Values.replicas 7300) | quote }}}
+      {{- else if $sync.endpoints }}
+      - {name: QUORATE_ENDPOINTS, value: {{ join "," $sync.endpoints | quote }}}
       {{- end }}
-      {{- if $secrets.client }}
-      - {name: QUORATE_TOKEN_FILE, value: /etc/quorate/client/token}
-      {{- end }}
+      {{- include "quorate.secretVariables" $secrets | indent 6 }}
     volumeMounts:
       {{- include "quorate.secretMounts" $secrets | indent 6 }}
 {{- end -}}

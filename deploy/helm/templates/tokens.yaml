@@ -25,6 +25,35 @@ template:
       {{- include "quorate.secretVolumes" $secrets | indent 6 }}
 {{- end -}}
 
+{{- /* Takes the root and the users whose tokens it generates. */ -}}
+{{- define "quorate.credentialsJob" -}}
+{{- $root := first . -}}
+{{- $secrets := include "quorate.adminSecrets" $root | fromJson -}}
+backoffLimit: 50
+template:
+  metadata:
+    {{- include "quorate.podMetadata" (list $root "issue") | nindent 4 }}
+  spec:
+    {{- include "quorate.podWithAccount" (list $root "-record") | nindent 4 }}
+    restartPolicy: OnFailure
+    containers:
+      - name: credentials
+        {{- include "quorate.step" $root | nindent 8 }}
+        args:
+          - credentials
+          - --namespace=$(POD_NAMESPACE)
+          - --name={{ include "quorate.credentialsSecret" $root }}
+          - --secret-file=/etc/quorate/cluster-secret/quorate.secret
+          - --endpoint={{ include "quorate.name" $root }}.$(POD_NAMESPACE).svc:7300
+          {{- range last . }}
+          - {{ . }}
+          {{- end }}
+        volumeMounts:
+          {{- include "quorate.secretMounts" $secrets | indent 10 }}
+    volumes:
+      {{- include "quorate.secretVolumes" $secrets | indent 6 }}
+{{- end -}}
+
 {{- $rules := dict
     "dns" .Values.dns.rules
     "consul" .Values.consul.rules
@@ -33,7 +62,8 @@ template:
     "metrics" (list "cluster-read" "read */*") }}
 {{- $options := dict "dns" .Values.dns "consul" .Values.consul "eureka" .Values.eureka
     "backup" .Values.backup "metrics" .Values.serviceMonitor }}
-{{- $secrets := dict "ca" .Values.tls.serverSecret "client" .Values.access.adminSecret }}
+{{- $secrets := include "quorate.adminSecrets" . | fromJson }}
+{{- $generated := list }}
 {{- $steps := list }}
 {{- with .Values.sync }}
 {{- $needed := list (print "key-write default/quorate-kubernetes/" .clusterName) }}
@@ -53,9 +83,12 @@ template:
 {{- $_ := set $options $user (dict "enabled" true "tokenSecret" $mirror.tokenSecret) }}
 {{- end }}
 {{- range $user, $option := $options }}
-{{- if and $option.enabled $option.tokenSecret }}
+{{- /* A token for clients that send none opens a port to everyone, so it is never generated. */}}
+{{- $token := ternary $option.tokenSecret (include "quorate.token" (list $ $user $option.tokenSecret)) (has $user (list "consul" "eureka")) }}
+{{- if and $option.enabled $token }}
 {{- $role := print "chart-" $user }}
-{{- $_ := set $secrets $user $option.tokenSecret }}
+{{- $_ := set $secrets $user $token }}
+{{- if not $option.tokenSecret }}{{ $generated = append $generated $user }}{{ end }}
 {{- $set := concat (list "role" "set" $role) (get $rules $user) }}
 {{- /* Without this flag, a role would keep its former rules for keys. */}}
 {{- if not (regexMatch "(^|\n)key-" (get $rules $user | join "\n")) }}
@@ -71,6 +104,11 @@ template:
 {{- end }}
 {{- end }}
 {{- if and $steps (not (include "quorate.stopped" .)) }}
+{{- if include "quorate.clusterSecret" . }}
+# Writes the current CAs, and generates the tokens that are missing.
+{{ include "quorate.job" (list . "-issue" dict (include "quorate.credentialsJob" (list . $generated))) }}
+---
+{{- end }}
 # Stores the tokens of the Secrets in Quorate. It is not a hook, which would fail each upgrade without a quorum.
 {{ include "quorate.job" (list . "-tokens" dict (include "quorate.tokensJob" (list . $steps $secrets))) }}
 {{- end }}

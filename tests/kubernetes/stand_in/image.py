@@ -16,7 +16,8 @@ def version() -> str:
 
 
 class Image:
-    def __init__(self, root: Path, binaries: dict[str, str | Path]):
+    def __init__(self, root: Path, binaries: dict[str, str | Path], tag: str | None = None):
+        self._tag = tag or version()
         self.root = root
         self.programs = root / "usr/bin"
         self.programs.mkdir(parents=True)
@@ -34,5 +35,5 @@ class Image:
         self.user, self.group = map(int, dict(instructions)["USER"].split(":"))
 
     def has_name(self, name: str) -> bool:
-        """Only this version exists, in every registry."""
-        return name.split("/")[-1] == f"quorate:{version()}"
+        """The image exists in every registry."""
+        return name.split("/")[-1] == f"quorate:{self._tag}"

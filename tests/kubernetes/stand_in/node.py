@@ -28,6 +28,8 @@ class Node:
         self.directory = directory
         self.api = control_plane.api
         self.image = image
+        # Tests of upgrades add those of releases.
+        self.images = [image]
         self.api_address = {"KUBERNETES_SERVICE_HOST": HOST, "KUBERNETES_SERVICE_PORT": str(control_plane.port)}
         self._first_number = first_number
         self.pod_objects = self.api.mirror("/api/v1/pods")

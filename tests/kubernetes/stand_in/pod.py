@@ -131,8 +131,8 @@ class Pod:
             self.restarts += 1
 
     def _start(self, container: dict) -> None:
-        image = self._node.image
-        if not image.has_name(container["image"]):
+        image = next((image for image in self._node.images if image.has_name(container["image"])), None)
+        if image is None:
             raise NotYet(f"there is no image {container['image']}")
         variables = {**self._node.api_address, **environment(self._node.api, self._pod, container)}
         self.enter = self._sandbox.command(image, container, self._volumes.paths, variables)
@@ -201,6 +201,11 @@ class Pod:
         status = {"phase": phase, "conditions": [{"type": "Ready", "status": str(is_ready), "lastTransitionTime": now}]}
         if self._sandbox:
             status.update(podIP=self._sandbox.address, podIPs=[{"ip": self._sandbox.address}])
+        if phase == "Failed" and self.process:
+            # For the failure policy of a Job.
+            (container,) = self._pod["spec"]["containers"]
+            state = {"terminated": {"exitCode": self.process.returncode}}
+            status["containerStatuses"] = [{"name": container["name"], "state": state}]
         # With the UID, the patch cannot change a later pod of the same name.
         if self.uid in self._node.pod_objects.objects:
             patch = ("PATCH", f"{self._path}/status", {"metadata": {"uid": self.uid}, "status": status})

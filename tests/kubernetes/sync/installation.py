@@ -111,7 +111,6 @@ class OnlySync(Sync):
         self._directory = test.directory / self.namespace
         self._directory.mkdir()
         (self._directory / "deploy").symlink_to(release.CHART.parent)
-        (self._directory / "certificates").symlink_to(quorate.authority.parent)
         self.control_plane.write_kubeconfig(self._directory / "kubeconfig")
         labels = {"pod-security.kubernetes.io/enforce": "restricted"}
         api = self.control_plane.api
@@ -127,12 +126,7 @@ class OnlySync(Sync):
 
     def install(self, values: str = "", pattern: str = "db*", waits: bool = True) -> None:
         """Follows the manual. `values` are further arguments of Helm."""
-        words = {
-            "west": self._name,
-            "shop": self.catalog.namespace,
-            "db*": pattern,
-            '"quorate.example.com:7300"': ", ".join(f'"{address}"' for address in self._quorate.endpoints),
-        }
+        words = {"west": self._name, "shop": self.catalog.namespace, "db*": pattern}
         *preparation, installation = (
             re.sub("|".join(map(re.escape, words)), lambda found: words[found[0]], command)
             for command in release.manual("Sync without members")

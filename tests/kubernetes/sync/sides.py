@@ -145,27 +145,24 @@ class Catalog:
 
 
 class Quorate:
-    """Members outside Kubernetes, with TLS and enforced access. `directory` gets their certificates and logs."""
+    """Members outside Kubernetes, with a cluster secret. `directory` gets their files and logs."""
 
     def __init__(self, directory: Path, binary: Path, count: int = 1):
         self.directory = directory
-        self.authority = directory / "certificates/ca.pem"
+        self.authority = directory / "ca.pem"
+        secret = directory / "quorate.secret"
         self._binary = binary
         self._ports = list(itertools.islice(_ports, count))
         self._token = f"qrt_{secrets.token_hex(6)}_{secrets.token_hex(32)}"
         self._processes: dict[int, subprocess.Popen] = {}
         self.endpoints = [f"{HOST}:{port}" for port in self._ports]
         # For the client commands of an administrator.
-        self.variables = {
-            "QUORATE_ENDPOINTS": ",".join(self.endpoints),
-            "QUORATE_TLS_CA_FILE": str(self.authority),
-            "QUORATE_TOKEN": self._token,
-        }
+        self.variables = {"QUORATE_ENDPOINTS": ",".join(self.endpoints), "QUORATE_SECRET_FILE": str(secret)}
         directory.mkdir()
         (directory / "admin.token").touch(mode=0o600)
         (directory / "admin.token").write_text(self._token)
-        for words in (["ca"], ["issue", "server", HOST]):
-            run(binary, "tls", *words, "--dir", self.authority.parent)
+        run(binary, "secret", "create", secret)
+        self.authority.write_text(run(binary, "--secret-file", secret, "secret", "ca"))
         self.start()
 
     def catalog(self, namespace: str, member: int = 0) -> Catalog:
@@ -181,11 +178,8 @@ class Quorate:
                 "DATA_DIR": f"data-{member}",
                 "LISTEN_CLIENT": client,
                 "LISTEN_PEER": peer,
-                "TLS_CERT_FILE": "certificates/server.pem",
-                "TLS_KEY_FILE": "certificates/server-key.pem",
+                "SECRET_FILE": "quorate.secret",
                 "ADMIN_TOKEN_FILE": "admin.token",
-                "ENFORCE_ACCESS": "true",
-                "PEER_NETWORK_IS_PRIVATE": "true",
                 **({"PEERS": ",".join(peers)} if len(peers) > 1 else {}),
             }
             variables = {"PATH": os.environ["PATH"], **{f"QUORATE_{key}": value for key, value in settings.items()}}

@@ -6,6 +6,7 @@ import json
 import os
 from pathlib import Path
 
+import release
 import yaml
 from installation import OnlySync, Sync, SyncTest, east
 from release import Release, manual
@@ -19,9 +20,9 @@ def endpoints(instance: dict) -> list[tuple[str, str, int]]:
 
 class WithMembers(SyncTest):
     def test_pods_and_instances_cross_with_their_states_until_the_purge(self):
-        self.follow(manual("TLS and tokens"))
+        self.follow(release.installation())
         members = Release(self)
-        catalog = Catalog(members.host(0), 7300, self.directory / "certificates/ca.pem", members.token, self.shop)
+        catalog = Catalog(members.host(0), 7300, members.authority, members.token, self.shop)
         sync = Sync(self, east(), self.namespace, catalog)
         sync.workloads.add_service("web", labels={})
         sync.workloads.add_service("private", labels={})
@@ -111,7 +112,7 @@ class WithMembers(SyncTest):
             "get namespaces/default",
         ]:
             self.assertEqual(self.shell(f"kubectl auth can-i {request} {account} || true"), "no\n", request)
-        token = (self.directory / "sync.token").read_text()
+        token = self.secret("quorate-chart-credentials", "sync.token")
         for path in ("/v1/services/web", "/v1/keys/quorate-kubernetes/west", "/v1/tokens"):
             self.assertEqual(members.request(members.service, path, token=token)[0], 403, path)
 

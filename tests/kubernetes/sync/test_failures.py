@@ -191,6 +191,7 @@ class Failures(SyncTest):
         sync.catalog.register("db", "db-7", "192.0.2.7")
         eventually("a refused token", lambda: sync.metric("problems", reason="denied"))
         rules = f"'key-write default/quorate-kubernetes/east' 'register {self.shop}/*'"
+        sync.shell("grep --only-matching 'qrt_[0-9a-f_]*' east.json >east.token")
         sync.shell(f"quorate role set sync {rules} && quorate token create --role sync --from-file east.token")
         self.wait_for(lambda: sync.metric("problems", reason="cluster_changed"), 1)
         self.wait_for(lambda: sync.catalog.resolve("web"), ["east.web-1"])
