@@ -1,8 +1,9 @@
 # syntax=docker/dockerfile:1
 # The image of a node: docker build --file deploy/Dockerfile --tag quorate .
 #
-# Without QUORATE_PEERS or QUORATE_JOIN, it runs a cluster of one node. deploy/compose.yaml runs three.
-# It also contains quorate-kubernetes, which the Helm chart runs.
+# Without QUORATE_PEERS or QUORATE_JOIN, it runs a cluster of one node, which creates its secret in the volume and keeps
+# its peer port on loopback. deploy/compose.yaml runs three nodes.
+# The image also contains quorate-kubernetes, which the Helm chart runs.
 
 FROM rust:1-bookworm AS build
 WORKDIR /src

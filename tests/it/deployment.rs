@@ -3,6 +3,7 @@
 pub(crate) mod backup;
 mod bad_start;
 mod chart;
+mod compose;
 mod data_directory;
 mod deploy;
 mod image;

@@ -1,19 +1,14 @@
-//! The files in `deploy` work: the tests start the binary as Docker Compose and systemd would.
+//! The files in `deploy` work: the tests start the binary as Docker and systemd would.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fs,
-};
+use std::{collections::BTreeMap, fs};
 
 use quorate_tests::{Finished, Loopback, run, run_with};
-use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::architecture::tree;
 
 const UNIT: &str = "deploy/quorate.service";
 const MIRROR_UNIT: &str = "deploy/quorate-mirror@.service";
-const COMPOSE: &str = "deploy/compose.yaml";
 
 /// The path of the configuration that the unit uses, and that of the example in the repository.
 const INSTALLED_CONFIG: &str = "/etc/quorate/quorate.toml";
@@ -80,21 +75,6 @@ async fn mirror_unit_stops_at_invalid_options_and_restarts_while_a_side_is_unrea
 }
 
 #[tokio::test]
-async fn compose_file_gives_every_node_a_complete_configuration() {
-    let services = services();
-    assert_eq!(services.len(), 3);
-    for (name, service) in services {
-        let environment = service["environment"].as_object().expect("a map of variables");
-        let environment = environment.iter().map(|(name, value)| (name.as_str(), text(value)));
-        let environment: Vec<_> = environment.collect();
-        let command = texts(&service["command"]).chain(["--check-config"]);
-        let finished = run_with(command, &environment).await;
-        assert_eq!(finished.code(), Some(0), "{name}: {finished:?}");
-        assert_eq!(finished.stderr, "", "{name} has no warnings");
-    }
-}
-
-#[tokio::test]
 async fn command_of_the_image_is_valid_alone_and_with_the_variables_of_a_cluster() {
     let dockerfile = tree::file("deploy/Dockerfile").text;
     let instructions = |name| dockerfile.lines().filter_map(move |line| line.strip_prefix(name));
@@ -102,15 +82,20 @@ async fn command_of_the_image_is_valid_alone_and_with_the_variables_of_a_cluster
     let command: Vec<String> = serde_json::from_str(command).expect("a list of texts");
     let own = instructions("ENV ").collect::<Vec<_>>().join(" ");
     let advertised = "QUORATE_ADVERTISE_CLIENT=node-1:7300 QUORATE_ADVERTISE_PEER=node-1:7400";
+    let open = format!("{advertised} QUORATE_INSECURE=true");
     for (variables, problem) in [
-        ("QUORATE_MEMORY=true QUORATE_DATA_DIR=".to_owned(), ""),
-        (format!("{advertised} QUORATE_JOIN=node-2:7400"), ""),
         (
-            format!("{advertised} QUORATE_PEERS=node-2:7400 QUORATE_LEARNER=true"),
+            "QUORATE_MEMORY=true QUORATE_DATA_DIR= QUORATE_INSECURE=true".to_owned(),
             "",
         ),
+        (format!("{advertised} QUORATE_JOIN=node-2:7400"), "insecure"),
+        (format!("{open} QUORATE_JOIN=node-2:7400"), ""),
+        (format!("{open} QUORATE_PEERS=node-2:7400 QUORATE_LEARNER=true"), ""),
         // Other nodes cannot connect to the loopback addresses of a cluster of one.
-        ("QUORATE_PEERS=node-2:7400".to_owned(), "advertise"),
+        (
+            "QUORATE_PEERS=node-2:7400 QUORATE_INSECURE=true".to_owned(),
+            "advertise",
+        ),
         ("QUORATE_ADVERTISE_PEER=no/address".to_owned(), "QUORATE_ADVERTISE_PEER"),
     ] {
         let all = own.split(' ').chain(variables.split(' '));
@@ -124,22 +109,6 @@ async fn command_of_the_image_is_valid_alone_and_with_the_variables_of_a_cluster
         let code = if problem.is_empty() { 0 } else { USAGE };
         let is_expected = finished.code() == Some(code) && finished.stderr.contains(problem);
         assert!(is_expected, "{variables}: {finished:?}");
-    }
-}
-
-#[tokio::test]
-async fn health_check_of_the_compose_file_is_a_command() {
-    let services = services();
-    let checks = services
-        .values()
-        .map(|service| texts(&service["healthcheck"]["test"]).collect());
-    let different: BTreeSet<Vec<&str>> = checks.collect();
-    for check in different {
-        let arguments = check
-            .strip_prefix(&["CMD", "quorate"])
-            .expect("the command runs the binary");
-        let finished = run(arguments).await;
-        assert_ne!(finished.code(), Some(USAGE), "{finished:?}");
     }
 }
 
@@ -192,20 +161,6 @@ fn unit(path: &str) -> BTreeMap<String, String> {
     settings
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
         .collect()
-}
-
-/// The services of the compose file, with anchors and merge keys resolved.
-fn services() -> serde_json::Map<String, Value> {
-    let compose: Value = serde_saphyr::from_str(&tree::file(COMPOSE).text).expect("the file is YAML");
-    compose["services"].as_object().expect("a map of services").clone()
-}
-
-fn texts(list: &Value) -> impl Iterator<Item = &str> {
-    list.as_array().expect("a list").iter().map(text)
-}
-
-fn text(value: &Value) -> &str {
-    value.as_str().expect("a string")
 }
 
 /// A line such as `# key = value`.

@@ -172,7 +172,7 @@ fn prepare(count: u64) -> Option<(Vec<Instruction>, Vec<Root>, Network)> {
 
 #[tokio::test]
 #[ignore = "long: packages"]
-async fn image_has_licences_and_starts_on_an_empty_volume_and_on_one_with_lost_and_found() {
+async fn image_has_licences_and_starts_closed_on_an_empty_volume_and_on_one_with_lost_and_found() {
     let Some((instructions, images, network)) = prepare(2) else {
         return;
     };
@@ -183,6 +183,12 @@ async fn image_has_licences_and_starts_on_an_empty_volume_and_on_one_with_lost_a
     for (number, image) in (1..).zip(&images) {
         let container = Container::start(&instructions, image, network.environment(number), &[]);
         container.wait_healthy().await;
+        container.execute(&["services", "--timeout=1s"]).await.unwrap_err();
+        let administrator = "--secret-file=/var/lib/quorate/quorate.secret";
+        let members = container
+            .execute(&["member", "list", "--output=json", administrator])
+            .await;
+        assert!(members.unwrap().contains("127.0.0.1:7400"));
     }
     assert_licences(&images[0].join("/usr/share/doc/quorate"));
     assert!(images[0].join("/usr/share/doc/libc6/copyright").is_file());
@@ -193,31 +199,30 @@ async fn image_has_licences_and_starts_on_an_empty_volume_and_on_one_with_lost_a
 
 #[tokio::test]
 #[ignore = "long: packages"]
-async fn variables_form_one_cluster_that_is_healthy_with_tls_and_tokens() {
+async fn variables_form_one_cluster_that_is_healthy_with_a_secret_and_own_certificates() {
     let Some((instructions, images, network)) = prepare(3) else {
         return;
     };
     let peers = [1, 2, 3].map(|number| network.addresses(number).peer.to_string());
     let authority = Authority::new("all");
+    let secret = format!("{}\n", "5a".repeat(32));
     let start = |(number, image): (u64, &Root)| {
         let MemberAddresses { client, peer } = network.addresses(number);
         let mut variables = vec![
             format!("QUORATE_PEERS={}", peers.join(",")),
             format!("QUORATE_ADVERTISE_CLIENT={client}"),
             format!("QUORATE_ADVERTISE_PEER={peer}"),
-            "QUORATE_TLS_CERT_FILE=/server.crt".to_owned(),
-            "QUORATE_TLS_KEY_FILE=/server.key".to_owned(),
+            "QUORATE_SECRET_FILE=/quorate.secret".to_owned(),
         ];
-        // The first certificate is like one of `quorate tls issue`. The others are not valid for loopback addresses.
-        let ip = client.ip().to_string();
-        if number == 1 {
-            authority.server(&[&ip, "127.0.0.1"]).write(image.path(), "server");
-            // Only for the client commands of this test.
-            variables.push("QUORATE_TLS_CA_FILE=/ca.pem".to_owned());
-        } else {
-            authority.server(&[&ip]).write(image.path(), "server");
+        fs::write(image.join("/quorate.secret"), &secret).unwrap();
+        // The health check connects to a loopback address, for which this certificate is not valid.
+        if number > 1 {
+            authority
+                .server(&[&client.ip().to_string()])
+                .write(image.path(), "server");
+            variables.push("QUORATE_TLS_CERT_FILE=/server.crt".to_owned());
+            variables.push("QUORATE_TLS_KEY_FILE=/server.key".to_owned());
         }
-        fs::write(image.join("/ca.pem"), authority.pem()).unwrap();
         Container::start(&instructions, image, network.environment(number), &variables)
     };
     let containers: Vec<_> = (1..).zip(&images).map(start).collect();
@@ -226,13 +231,6 @@ async fn variables_form_one_cluster_that_is_healthy_with_tls_and_tokens() {
         ensure(peers.iter().all(|peer| members.contains(peer)), members)
     })
     .await;
-    for command in [
-        "token create --role=admin --out=/tmp/token",
-        "access enforce --peer-network-is-private --token-file=/tmp/token",
-    ] {
-        let arguments: Vec<&str> = command.split(' ').collect();
-        containers[0].execute(&arguments).await.unwrap();
-    }
     for container in &containers {
         container.wait_healthy().await;
     }
