@@ -32,8 +32,6 @@ ENV STATE_DIRECTORY=/var/lib/quorate
 VOLUME /var/lib/quorate
 EXPOSE 7300 7400
 STOPSIGNAL SIGTERM
-# For the health check, and for client commands in the container.
-ENV QUORATE_ENDPOINTS=127.0.0.1:7300
 HEALTHCHECK --interval=10s --timeout=5s --start-period=10s CMD ["quorate", "status", "--probe", "--timeout", "2s"]
 ENTRYPOINT ["quorate"]
 # Flags override variables, so this command has no flag that is a configuration key.

@@ -21,9 +21,6 @@ containers:
       - {{ index . 1 | quote }}
       {{- range $flag, $address := pick $mirror "from" "to" }}
       - {{ printf "--%s=%s" $flag $address | quote }}
-      {{- if $remote.credentialsSecret }}
-      - --{{ $flag }}-credentials=/etc/quorate/remote-credentials/credentials.json
-      {{- end }}
       {{- end }}
       - --namespaces={{ $mirror.namespaces | default (list "default") | join "," }}
       {{- if not $mirror.remove }}
@@ -36,6 +33,9 @@ containers:
       {{- if $mirror.allowRemoval }}
       - --allow-removal
       {{- end }}
+      {{- end }}
+      {{- if $remote.credentialsSecret }}
+      - --remote-credentials=/etc/quorate/remote-credentials/credentials.json
       {{- end }}
       {{- if $remote.tls }}
       - --remote-tls

@@ -3,7 +3,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::{fs, path::PathBuf};
+use std::{ffi::OsStr, fs, path::PathBuf};
 
 use quorate_tests::{Finished, Loopback, Process, READY_WITHIN, ensure, eventually, run, run_with};
 use serde_json::Value;
@@ -81,7 +81,8 @@ impl Compose {
         let condition = &self.services[node]["depends_on"]["secret"]["condition"];
         assert_eq!(condition, "service_completed_successfully");
         let variables = self.variables(node);
-        Process::start_with(self.volumes.path(), node, self.command(node), &borrowed(&variables))
+        let variables: Vec<_> = variables.iter().map(|(name, value)| (*name, OsStr::new(value))).collect();
+        Process::start_with(self.volumes.path(), node, self.command(node), &variables)
     }
 
     /// Runs the health check of a node, with its variables.

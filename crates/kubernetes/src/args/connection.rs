@@ -54,24 +54,23 @@ pub(crate) struct QuorateArgs {
     #[arg(long, env = "QUORATE_CLIENT_KEY_FILE", hide_env_values = true, value_name = "FILE", value_parser = path())]
     client_key_file: Option<PathBuf>,
     /// A file with the token. Also `QUORATE_TOKEN_FILE`, or the token itself in `QUORATE_TOKEN`.
-    #[arg(long, group = "caller", value_name = "FILE")]
+    #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
-    /// A file with the endpoints, the certificate authorities and a token. Also `QUORATE_CREDENTIALS`.
-    #[arg(long, group = "caller", value_name = "FILE")]
+    /// A file with the endpoints, the certificate authorities and the token. Also `QUORATE_CREDENTIALS`.
+    #[arg(long, value_name = "FILE")]
     credentials_file: Option<PathBuf>,
-    /// Use TLS, and act as the administrator, with the cluster secret in this file. Also `QUORATE_SECRET_FILE`.
-    #[arg(long, group = "caller", value_name = "FILE")]
+    /// The file with the cluster secret. Without a token, the sync is the administrator. Also `QUORATE_SECRET_FILE`.
+    #[arg(long, value_name = "FILE")]
     secret_file: Option<PathBuf>,
 }
 
-/// How the sync identifies itself.
-#[derive(Debug, PartialEq, Eq)]
-enum Caller {
-    Anonymous,
-    Token(OsString),
-    TokenFile(PathBuf),
-    Credentials(PathBuf),
-    Secret(PathBuf),
+/// How the sync identifies itself. Credentials replace the secret, and a token replaces that of either.
+#[derive(Debug)]
+struct Caller {
+    credentials_file: Option<PathBuf>,
+    secret_file: Option<PathBuf>,
+    token_file: Option<PathBuf>,
+    token: Option<OsString>,
 }
 
 impl KubernetesArgs {
@@ -100,47 +99,47 @@ impl KubernetesArgs {
 
 impl QuorateArgs {
     pub(crate) fn builder(&self) -> Result<Builder, String> {
-        let caller = self.caller(|name| env::var_os(name))?;
+        let caller = self.caller(|name| env::var_os(name));
         let mut endpoints = self.endpoints.concat();
-        if endpoints.is_empty() && !matches!(caller, Caller::Credentials(_)) {
+        if endpoints.is_empty() && caller.credentials_file.is_none() {
             endpoints = MemberUrl::parse_list(ENDPOINTS_DEFAULT).expect("the default addresses are valid");
         }
         let mut builder = Client::builder().urls(endpoints);
         if let Some(options) = self.tls_options()? {
             builder = builder.tls(options);
         }
-        Ok(match caller {
-            Caller::Anonymous => builder,
-            Caller::Token(token) => builder.token(token.to_string_lossy()),
-            Caller::TokenFile(file) => builder.token_file(file),
-            Caller::Credentials(file) => builder.credentials_file(file),
-            Caller::Secret(file) => builder.secret_file(file),
-        })
+        if let Some(file) = caller.credentials_file {
+            builder = builder.credentials_file(file);
+        } else if let Some(file) = caller.secret_file {
+            builder = builder.secret_file(file);
+        }
+        match (caller.token_file, caller.token) {
+            (Some(_), Some(_)) => Err(format!("{TOKEN} and {TOKEN_FILE} are both set; unset one of them")),
+            (Some(file), None) => Ok(builder.token_file(file)),
+            (None, Some(token)) => Ok(builder.token(token.to_string_lossy())),
+            (None, None) => Ok(builder),
+        }
     }
 
-    /// An option replaces all variables. An empty variable counts as not set.
-    fn caller(&self, variable: impl Fn(&str) -> Option<OsString>) -> Result<Caller, String> {
-        let option = self.token_file.clone().map(Caller::TokenFile);
-        let option = option.or_else(|| self.credentials_file.clone().map(Caller::Credentials));
-        let option = option.or_else(|| self.secret_file.clone().map(Caller::Secret));
-        if let Some(caller) = option {
-            return Ok(caller);
-        }
-        let mut set = [TOKEN, TOKEN_FILE, CREDENTIALS, SECRET_FILE]
-            .into_iter()
-            .filter_map(|name| Some((name, variable(name).filter(|value| !value.is_empty())?)));
-        let Some((name, value)) = set.next() else {
-            return Ok(Caller::Anonymous);
+    /// An option for credentials or the secret replaces all variables, and that for a token those for tokens.
+    fn caller(&self, variable: impl Fn(&str) -> Option<OsString>) -> Caller {
+        let variable = |name| variable(name).filter(|value| !value.is_empty());
+        let mut caller = Caller {
+            credentials_file: self.credentials_file.clone(),
+            secret_file: self.secret_file.clone(),
+            token_file: self.token_file.clone(),
+            token: None,
         };
-        if let Some((other, _)) = set.next() {
-            return Err(format!("{name} and {other} are both set; unset one of them"));
+        if caller.credentials_file.is_some() || caller.secret_file.is_some() {
+            return caller;
         }
-        Ok(match name {
-            TOKEN => Caller::Token(value),
-            TOKEN_FILE => Caller::TokenFile(value.into()),
-            CREDENTIALS => Caller::Credentials(value.into()),
-            _ => Caller::Secret(value.into()),
-        })
+        caller.credentials_file = variable(CREDENTIALS).map(PathBuf::from);
+        caller.secret_file = variable(SECRET_FILE).map(PathBuf::from);
+        if caller.token_file.is_none() {
+            caller.token_file = variable(TOKEN_FILE).map(PathBuf::from);
+            caller.token = variable(TOKEN);
+        }
+        caller
     }
 
     fn tls_options(&self) -> Result<Option<TlsOptions>, String> {
@@ -191,23 +190,20 @@ mod tests {
         quorate: QuorateArgs,
     }
 
-    fn caller(options: &str, variables: &[&str]) -> Result<Caller, String> {
-        let words = ["sync"].into_iter().chain(options.split_whitespace());
-        let line = Line::try_parse_from(words).map_err(|error| error.to_string())?;
-        let variable = |name: &str| Some(if variables.contains(&name) { "v" } else { "" }.into());
-        line.quorate.caller(variable)
+    /// The credentials, the secret, the token file and the token, while each variable has the value `v`.
+    fn chosen(options: &str) -> [String; 4] {
+        let line = Line::parse_from(["sync"].into_iter().chain(options.split_whitespace()));
+        let caller = line.quorate.caller(|_| Some("v".into()));
+        let token = caller.token.map(PathBuf::from);
+        let all = [caller.credentials_file, caller.secret_file, caller.token_file, token];
+        all.map(|value| value.unwrap_or_default().display().to_string())
     }
 
     #[test]
-    fn option_replaces_variables_and_two_callers_are_refused() {
-        assert_eq!(caller("", &[]), Ok(Caller::Anonymous));
-        assert_eq!(caller("", &[CREDENTIALS]), Ok(Caller::Credentials("v".into())));
-        assert_eq!(caller("", &[SECRET_FILE]), Ok(Caller::Secret("v".into())));
-        let chosen = caller("--credentials-file o", &[TOKEN, SECRET_FILE]);
-        assert_eq!(chosen, Ok(Caller::Credentials("o".into())));
-        let error = caller("", &[TOKEN, CREDENTIALS]).unwrap_err();
-        assert!(error.contains(TOKEN) && error.contains(CREDENTIALS), "{error}");
-        let error = caller("--token-file a --secret-file b", &[]).unwrap_err();
-        assert!(error.contains("cannot be used"), "{error}");
+    fn options_take_precedence_over_variables() {
+        assert_eq!(chosen(""), ["v", "v", "v", "v"]);
+        assert_eq!(chosen("--token-file o"), ["v", "v", "o", ""]);
+        assert_eq!(chosen("--secret-file o"), ["", "o", "", ""]);
+        assert_eq!(chosen("--credentials-file o --token-file o"), ["o", "", "o", ""]);
     }
 }

@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, path::PathBuf};
 
 use clap::Args;
+use quorate_client::{CredentialsFile, model::MemberUrl};
 use quorate_tls::secret::{CLUSTER_NAME, Secrets};
-use serde_json::json;
 
 use super::store::Store;
 use crate::api::Api;
@@ -26,7 +26,7 @@ pub(super) struct Credentials {
     secret_file: PathBuf,
     /// The address in the credentials files.
     #[arg(long, value_name = "ADDR")]
-    endpoint: String,
+    endpoint: MemberUrl,
     /// Each gets the keys `USER.token` and `USER.json`.
     #[arg(value_name = "USER")]
     users: Vec<String>,
@@ -41,13 +41,13 @@ impl Credentials {
         for user in &self.users {
             let key = format!("{user}.token");
             let token = store.get(&key).map_or_else(generate_token, Ok)?;
-            let file = json!({
-                "endpoints": [self.endpoint],
-                "ca": authorities,
-                "server_name": CLUSTER_NAME,
-                "token": token,
-            });
-            entries.insert(format!("{user}.json"), file.to_string());
+            let file = CredentialsFile {
+                endpoints: vec![self.endpoint.clone()],
+                ca: Some(authorities.clone()),
+                server_name: Some(CLUSTER_NAME.to_owned()),
+                token: token.clone(),
+            };
+            entries.insert(format!("{user}.json"), file.to_json());
             entries.insert(key, token);
         }
         entries.insert("ca.crt".to_owned(), authorities);
