@@ -81,7 +81,10 @@ impl Compose {
         let condition = &self.services[node]["depends_on"]["secret"]["condition"];
         assert_eq!(condition, "service_completed_successfully");
         let variables = self.variables(node);
-        let variables: Vec<_> = variables.iter().map(|(name, value)| (*name, OsStr::new(value))).collect();
+        let variables: Vec<_> = variables
+            .iter()
+            .map(|(name, value)| (*name, OsStr::new(value)))
+            .collect();
         Process::start_with(self.volumes.path(), node, self.command(node), &variables)
     }
 

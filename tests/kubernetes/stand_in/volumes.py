@@ -78,11 +78,11 @@ class Volumes:
         """Creates or updates the files of all other volumes."""
         for volume in self._pod["spec"].get("volumes", []):
             if source := volume.get("secret"):
-                secret = secrets.find(self._namespace, source["secretName"])
-                items = [] if secret is None and source.get("optional") else source["items"]
-                if any(secret is None or item["key"] not in secret["data"] for item in items):
+                data = (secrets.find(self._namespace, source["secretName"]) or {}).get("data", {})
+                items = [item for item in source["items"] if item["key"] in data]
+                if items != source["items"] and not source.get("optional"):
                     raise NotYet(f"the Secret {source['secretName']} is missing or incomplete")
-                files = {item["path"]: base64.b64decode(secret["data"][item["key"]]) for item in items}
+                files = {item["path"]: base64.b64decode(data[item["key"]]) for item in items}
             elif source := volume.get("downwardAPI"):
                 items = source["items"]
                 files = {item["path"]: field(self._pod, item["fieldRef"]["fieldPath"]).encode() for item in items}
