@@ -301,10 +301,10 @@ class Chart(release.Namespace):
         set_job, set_instance = of_members["relabelings"]
         differences = {
             "path": "/v1/metrics/services",
-            "honorLabels": True,
             "relabelings": [{**set_job, "replacement": f"services-{job}"}, set_instance],
             "metricRelabelings": [set_job],
         }
+        self.assertTrue(of_members["honorLabels"])
         self.assertEqual(of_services, {**of_members, **differences})
         groups = yaml.safe_load((REPOSITORY / "deploy/monitoring/alerts.yml").read_text())["groups"]
         jobs = {"quorate-mirrors": of_mirrors["spec"]["endpoints"][0]["relabelings"][0]["replacement"]}

@@ -26,9 +26,9 @@ spec:
     - port: client
       path: {{ $path }}
       interval: {{ $.Values.serviceMonitor.interval }}
-      {{- if ne $scrapeJob $job }}
       # Keeps the labels `namespace` and `service` of Quorate, instead of those of Kubernetes.
       honorLabels: true
+      {{- if ne $scrapeJob $job }}
       metricRelabelings:
         - {action: replace, targetLabel: job, replacement: {{ $job }}}
       {{- end }}
