@@ -58,8 +58,8 @@ impl Secret {
             return Err(Exit::Refused(format!(
                 "the members have data, but the Secret {name} is missing, and a new one would lock out their clients: \
                  restore it from your copy; if the cluster has never had one, deploy with the value insecure=true, \
-                 which keeps access as it is; for a new cluster, delete the claims data-{}-*; see {MANUAL}",
-                self.members
+                 which keeps access as it is; for a new cluster, uninstall the release and delete its claims; see \
+                 {MANUAL}"
             )));
         }
         let text = Secrets::generate_text().map_err(|error| Exit::Failed(error.to_string()))?;
@@ -71,7 +71,7 @@ impl Secret {
 
     /// Looks at the first pod, because a rolling update replaces it last.
     async fn runs_without_secret(&self, api: &Api) -> Result<bool, Exit> {
-        let Some(pod) = self.find(api, Kind::Pod, format!("{}-0", self.members)).await? else {
+        let Some(pod) = self.find(api, Kind::Pod, &format!("{}-0", self.members)).await? else {
             return Ok(false);
         };
         let mut volumes = pod["spec"]["volumes"].as_array().into_iter().flatten();
@@ -81,20 +81,20 @@ impl Secret {
     /// Whether this release has recorded a cluster, or an earlier release has left a volume.
     async fn has_data(&self, api: &Api) -> Result<bool, Exit> {
         let members = &self.members;
-        let record = self.find(api, Kind::ConfigMap, format!("{members}-created")).await?;
+        let record = self.find(api, Kind::ConfigMap, &format!("{members}-created")).await?;
         if record.is_some() {
             return Ok(true);
         }
-        let Some(claim) = self.find(api, Kind::Claim, format!("data-{members}-0")).await? else {
+        let Some(claim) = self.find(api, Kind::Claim, &format!("data-{members}-0")).await? else {
             return Ok(false);
         };
         // Without hooks, this release has created its claims already, but later than this config map.
-        let release = self.find(api, Kind::ConfigMap, format!("{members}-members")).await?;
+        let release = self.find(api, Kind::ConfigMap, &format!("{members}-members")).await?;
         Ok(release.is_none_or(|release| created_at(&claim) < created_at(&release)))
     }
 
-    async fn find(&self, api: &Api, kind: Kind, name: String) -> Result<Option<Value>, Exit> {
-        let found = api.collection(kind, &self.namespace).find(&name).await;
+    async fn find(&self, api: &Api, kind: Kind, name: &str) -> Result<Option<Value>, Exit> {
+        let found = api.collection(kind, &self.namespace).find(name).await;
         found.map_err(|problem| Exit::Failed(problem.message))
     }
 }
