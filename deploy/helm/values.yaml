@@ -41,7 +41,7 @@ clusterSecret: ""
 insecure: false
 
 # Only members may connect to the peer port, and everyone to the other ports. Policies add up, so turn this one off if
-# yours restrict the clients.
+# yours restrict the clients. There is none with `insecure`.
 networkPolicy:
   enabled: true
 

@@ -231,7 +231,8 @@ class Chart(release.Namespace):
                 {(port["port"], port.get("protocol")) for port in of_clients["ports"]},
                 {(port["containerPort"], port.get("protocol")) for port in ports if port["name"] != "peer"},
             )
-        self.assertEqual(self.render("quorate deploy/helm --set networkPolicy.enabled=false", "NetworkPolicy"), [])
+        for value in ("networkPolicy.enabled=false", "insecure=true"):
+            self.assertEqual(self.render(f"quorate deploy/helm --set {value}", "NetworkPolicy"), [])
 
     def test_no_secret_is_rendered_and_deployments_get_only_their_own_credentials(self):
         chart = f"quorate deploy/helm --set '{SYNC},{MIRROR},backup.enabled=true'"

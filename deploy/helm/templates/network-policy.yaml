@@ -1,5 +1,6 @@
 {{- include "quorate.defaults" . -}}
-{{- if and .Values.networkPolicy.enabled (not .Values.sync.only) }}
+{{- /* Policies add up, so this one would lift those that protect an open cluster. */ -}}
+{{- if and .Values.networkPolicy.enabled (not .Values.insecure) (not .Values.sync.only) }}
 {{- $members := dict "matchLabels" (include "quorate.labels" (list . "member") | fromYaml) -}}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy

@@ -120,8 +120,10 @@ async fn services_form_a_healthy_closed_cluster_and_keep_their_secret() {
     let endpoints = format!("--endpoints={}", compose.hosts[0].port(7_300));
     let administrator = format!("--secret-file={}", compose.secret().display());
     run(["services", &endpoints, &administrator]).await.exited_with(0);
-    let stranger = run(["services", &endpoints, "--timeout=1s"]).await;
-    assert_ne!(stranger.code(), Some(0), "{stranger:?}");
+    let ca = compose.volumes.path().join("ca.pem");
+    fs::write(&ca, run(["secret", "ca", &administrator]).await.stdout).unwrap();
+    let stranger = run(["services", &endpoints, &format!("--tls-ca-file={}", ca.display())]).await;
+    stranger.assert_stderr_line(&["UNAUTHENTICATED"]);
 
     compose.create_secret().await.exited_with(0);
     assert_eq!(fs::read(compose.secret()).unwrap(), secret);
