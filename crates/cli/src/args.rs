@@ -193,7 +193,7 @@ pub(crate) enum Verb {
     Context(ContextArgs),
     /// Save, inspect or restore snapshots of the cluster state.
     Snapshot(SnapshotArgs),
-    /// Create the cluster secret, or export its certificate authority.
+    /// Create the cluster secret, or export its CA.
     ///
     /// Does not need a cluster.
     Secret(SecretArgs),

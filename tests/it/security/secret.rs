@@ -1,5 +1,7 @@
 //! Clusters that are closed by default: the cluster secret, credentials files, and open access as a choice.
 
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
+
 mod under_load;
 
 use std::{fs, path::Path};
@@ -92,11 +94,6 @@ async fn cluster_with_the_secret_serves_credentials_and_refuses_strangers() {
         .await
         .exited_with(2)
         .assert_stderr_line(&["web.json is for another secret"]);
-    let join = format!("--join={}", cluster.addresses(1).peer);
-    let stranger = cluster.add(&[join.clone(), flag("secret-file", &wrong)]);
-    wait_for_log(stranger, &format!("does not have the secret in {}", wrong.display())).await;
-    stranger.kill();
-    cluster.forget(4);
     cluster
         .run(&["access", "open", &as_admin])
         .await
@@ -114,14 +111,6 @@ async fn cluster_with_the_secret_serves_credentials_and_refuses_strangers() {
         assert_eq!(client.list_roles().await.is_ok(), is_accepted);
     }
 
-    cluster.add(&[join, as_admin.clone(), "--name=new".to_owned()]);
-    wait_for_voters(cluster.client_builder(0).secret_file(&secret), 4).await;
-    let removed = cluster
-        .run(&["member", "remove", "new", &as_admin])
-        .await
-        .exited_with(0);
-    removed.assert_stderr_line(&["rotate the secret"]);
-
     let snapshot = cluster.files().join("backup");
     cluster
         .run_ok(&["snapshot", "save", snapshot.to_str().unwrap(), &as_admin])
@@ -132,6 +121,29 @@ async fn cluster_with_the_secret_serves_credentials_and_refuses_strangers() {
     for text in [fs::read_to_string(&secret).unwrap().trim(), &token, &web_token] {
         assert!(outputs.iter().all(|output| !output.contains(text)));
     }
+}
+
+#[tokio::test]
+async fn only_a_node_with_the_same_secret_joins() {
+    let mut cluster = Cluster::empty();
+    let secret = create_secret(cluster.files(), "quorate.secret").await;
+    let wrong = create_secret(cluster.files(), "wrong.secret").await;
+    let as_admin = flag("secret-file", &secret);
+    cluster.add(&["--bootstrap".to_owned(), as_admin.clone()]);
+    wait_ready(cluster.member(1), Client::builder().secret_file(&secret)).await;
+    let join = format!("--join={}", cluster.addresses(1).peer);
+    let stranger = cluster.add(&[join.clone(), flag("secret-file", &wrong)]);
+    wait_for_log(stranger, &format!("does not have the secret in {}", wrong.display())).await;
+    stranger.kill();
+    cluster.forget(2);
+
+    cluster.add(&[join, as_admin.clone(), "--name=new".to_owned()]);
+    wait_for_voters(cluster.client_builder(0).secret_file(&secret), 2).await;
+    let removed = cluster
+        .run(&["member", "remove", "new", &as_admin])
+        .await
+        .exited_with(0);
+    removed.assert_stderr_line(&["rotate the secret"]);
 }
 
 #[tokio::test]

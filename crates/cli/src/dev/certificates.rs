@@ -68,7 +68,6 @@ impl Certificates {
         let files = [
             ("QUORATE_TLS_CERT_FILE", &self.server.certificate),
             ("QUORATE_TLS_KEY_FILE", &self.server.key),
-            ("QUORATE_TLS_CLIENT_CA_FILE", &self.authority),
             ("QUORATE_PEER_TLS_CERT_FILE", &self.peer.certificate),
             ("QUORATE_PEER_TLS_KEY_FILE", &self.peer.key),
             ("QUORATE_PEER_TLS_CLIENT_CA_FILE", &self.authority),

@@ -200,14 +200,14 @@ impl MemberPool {
         }
         if let Some(election) = Election::after(known.as_deref(), channel, header) {
             if let Some(known) = known {
-                self.replace_leader(discovered, channel, &known, &election);
+                Self::replace_leader(discovered, channel, &known, &election);
             }
             self.election.send_replace(Some(election));
         }
     }
 
     /// Moves requests away from the leader of `old`, and streams as well if it hangs. `source` has reported `new`.
-    fn replace_leader(&self, discovered: &mut Discovered, source: &MemberChannel, old: &Election, new: &Election) {
+    fn replace_leader(discovered: &mut Discovered, source: &MemberChannel, old: &Election, new: &Election) {
         let channels: Vec<_> = discovered.all().cloned().collect();
         for channel in channels.iter().filter(|channel| !ptr::eq(source, Arc::as_ptr(channel))) {
             let (address, id, is_stalled) = (channel.address(), channel.member_id(), channel.is_stalled());

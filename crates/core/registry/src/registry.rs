@@ -144,10 +144,8 @@ impl Registry {
         let had_state_at_start = parts.consensus.view().cluster().is_some();
         let Parts {
             consensus,
-            connector,
             clock,
             limits,
-            seed,
             tasks,
             urgent_tasks,
             limit_reports,
@@ -158,7 +156,7 @@ impl Registry {
         let urgent_reader = reader.start_another(limits, &urgent_tasks);
         let readiness = Readiness::after(parts.preparations, parts.access_policy);
         urgent_reader.start_meter(&readiness, &urgent_tasks, &tasks);
-        let membership = Membership::new(consensus.clone(), connector, Arc::clone(&clock));
+        let membership = Membership::new(consensus.clone(), parts.connector, Arc::clone(&clock));
         membership.start(reader.clone(), parts.replace_after, &tasks);
         let lessor = Lessor::start(&consensus, urgent_reader, &readiness, &clock, &urgent_tasks);
         start_leader_failover(consensus.clone(), &urgent_tasks);
@@ -171,7 +169,7 @@ impl Registry {
             probing: parts.probing,
             clock: Arc::clone(&clock),
             // Not the seed of the picks.
-            seed: seed.rotate_left(u64::BITS / 2),
+            seed: parts.seed.rotate_left(u64::BITS / 2),
         };
         let new_limit = |limit, max| Arc::new(Shares::new(limit, max, Arc::clone(&limit_reports)));
         let shared = ErasedArc::new(Shared {
@@ -206,7 +204,7 @@ impl Registry {
             limits,
             tasks,
             reader,
-            pick_state: PickState::new(seed),
+            pick_state: PickState::new(parts.seed),
             readiness,
             membership,
             lessor,

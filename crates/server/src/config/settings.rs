@@ -89,6 +89,7 @@ pub(super) enum IdOrName {
 // === impl Settings ===
 
 impl Default for Settings {
+    #[expect(clippy::too_many_lines, reason = "one line for each key")]
     fn default() -> Self {
         Self {
             name: None,

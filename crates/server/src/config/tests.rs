@@ -260,6 +260,7 @@ fn file_with_byte_order_mark_and_windows_line_breaks_is_accepted() {
 fn addresses_accept_urls_spaces_and_final_dots() {
     let config = environment(&[
         ("QUORATE_DATA_DIR", "data"),
+        ("QUORATE_INSECURE", "true"),
         ("QUORATE_LISTEN_CLIENT", " 0.0.0.0:7300 "),
         (
             "QUORATE_ADVERTISE_CLIENT",

@@ -37,12 +37,11 @@ const STOP_MAX: Duration = Duration::from_secs(1);
 struct ProcessParts {
     usage: fn() -> Option<ProcessUsage>,
     admin_token: watch::Receiver<Option<AdminToken>>,
-    access_policy: AccessPolicy,
     audit: Option<AuditLog>,
     tls: MemberTls,
+    config: Config,
     limit_reports: Arc<LimitReports>,
     timeline: Option<Store>,
-    replace_after: Duration,
     preparations: mpsc::Sender<Preparation>,
 }
 
@@ -81,12 +80,11 @@ pub(super) async fn boot(
     let process = ProcessParts {
         usage,
         admin_token,
-        access_policy: config.access().policy(),
         audit,
         tls: tls.clone(),
         limit_reports: Arc::clone(&client_ports.limit_reports),
         timeline: disk.timeline_store(),
-        replace_after: config.replace_after(),
+        config: config.clone(),
         preparations,
     };
     let had_data = disk.log.last().is_some();
@@ -180,12 +178,12 @@ fn start_registry(
         secrets: StdRng::from_rng(random),
         admin_token: process.admin_token,
         secret_token: process.tls.secret_token(),
-        access_policy: process.access_policy,
+        access_policy: process.config.access().policy(),
         audit: process.audit,
         usage: process.usage,
         limit_reports: process.limit_reports,
         timeline: process.timeline,
-        replace_after: process.replace_after,
+        replace_after: process.config.replace_after(),
         preparations: process.preparations,
         security: Arc::new(process.tls),
         tasks: tasks.main.clone(),

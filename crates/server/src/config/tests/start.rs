@@ -56,7 +56,7 @@ fn loopback_address_with_peers_on_other_hosts_is_reported() {
         Err(false)
     );
     assert_eq!(
-        is_certain("join = [\"192.0.2.1:1\"]\nlisten_peer = \"192.0.2.2:1\""),
+        is_certain("join = [\"192.0.2.1:1\"]\nlisten_peer = \"192.0.2.2:1\"\ninsecure = true"),
         Ok(())
     );
     assert_eq!(is_certain("peers = [\"127.0.0.2:1\", \"localhost:1\"]"), Ok(()));

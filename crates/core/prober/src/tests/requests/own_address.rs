@@ -41,6 +41,10 @@ impl Dial for Host {
             return std::future::ready(Err(io::ErrorKind::ConnectionRefused.into())).boxed();
         }
         let (local, mut remote) = duplex(CONNECTION_CAPACITY);
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "the server of the test ends with its connection"
+        )]
         tokio::spawn(async move {
             request(&mut remote).await;
             let response = format!("HTTP/1.1 307 Moved\r\nlocation: http://{OWN}/\r\ncontent-length: 0\r\n\r\n");
