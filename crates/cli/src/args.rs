@@ -446,14 +446,16 @@ impl GlobalArgs {
         Ok(())
     }
 
-    /// Connects to the cluster of the member with this configuration if it has the secret, and no option says how to connect.
+    /// Connects to the cluster of the member with this configuration if it has the secret, and no option has a token or TLS.
     pub(crate) fn default_to_member(&mut self, config: &Path) -> Result<(), Failure> {
-        if self.endpoints_origin != EndpointsOrigin::Default || self.connection.has_options()? {
+        if self.connection.has_options()? {
             return Ok(());
         }
         if let Some(access) = LocalAccess::read(config).map_err(|error| Failure::Usage(error.to_string()))? {
             self.connection.use_secret(&access.secret_file);
-            self.endpoints = vec![access.endpoints.into_iter().map(MemberUrl::from).collect()];
+            if self.endpoints_origin == EndpointsOrigin::Default {
+                self.endpoints = vec![access.endpoints.into_iter().map(MemberUrl::from).collect()];
+            }
         }
         Ok(())
     }

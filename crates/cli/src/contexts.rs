@@ -10,7 +10,7 @@ use std::{env, ffi::OsString, path::Path};
 use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, parser::ValueSource};
 
 use crate::{
-    args::{Cli, ContextVerb, EndpointsOrigin, SnapshotVerb, TOKEN_VARIABLE, Verb, with_home_in_paths},
+    args::{Cli, ContextVerb, EndpointsOrigin, SecretVerb, SnapshotVerb, TOKEN_VARIABLE, Verb, with_home_in_paths},
     failure::Failure,
     usage::one_line_error,
 };
@@ -47,6 +47,7 @@ pub(crate) fn parse_command_line(arguments: Vec<OsString>) -> Result<Result<Cli,
             }
             Ok(cli)
         }
+        Verb::Secret(args) if !matches!(args.verb, SecretVerb::Create(_)) => with_context(cli, &matches, arguments),
         // The node reads the variable itself, so that its errors name the source of the value.
         Verb::Server(_) if matches.value_source("secret_file") != Some(ValueSource::CommandLine) => {
             cli.global.connection.use_secret(Path::new(""));

@@ -175,10 +175,14 @@ async fn secret_closes_an_existing_cluster_unless_its_members_are_insecure() {
     };
     restart(member, optional.clone()).await;
     assert!(is_open().await);
+    let callers = cluster.run_ok(&["access", "check", "--callers", &as_admin]).await;
+    assert!(callers.contains("a connection with TLS"), "{callers}");
     restart(member, with_secret(&secret)).await;
     assert!(!is_open().await);
     restart(member, optional).await;
     assert!(!is_open().await, "insecure lifts no enforcement that is stored");
+    let status = cluster.run_ok(&["status", &as_admin]).await;
+    assert!(status.contains("accepts plain text on its peer port"), "{status}");
     cluster.run_ok(&["access", "open", &as_admin]).await;
     assert!(is_open().await);
 }

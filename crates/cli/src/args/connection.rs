@@ -118,7 +118,8 @@ impl ConnectionArgs {
 
     /// Whether there is an option for TLS, or a token.
     pub(crate) fn has_options(&self) -> Result<bool, Failure> {
-        Ok(self.token()?.is_some() || self.uses_tls(&[])?)
+        let has_credentials = given(self.credentials_file.as_ref()).is_some();
+        Ok(has_credentials || self.token()?.is_some() || self.uses_tls(&[])?)
     }
 
     /// The cluster secret, for a command that cannot work without it.

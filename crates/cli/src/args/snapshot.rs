@@ -46,7 +46,7 @@ pub(crate) struct SaveArgs {
     /// The raft log is first copied to a temporary directory (TMPDIR).
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
-    /// Without options for the connection, use the addresses and the secret of the member with this configuration.
+    /// Without a token or options for TLS, use the addresses and the secret of the member with this configuration.
     #[arg(long, value_name = "FILE", conflicts_with = "data_dir")]
     pub(crate) config: Option<PathBuf>,
     /// Keep running, and save a snapshot to the directory FILE at this interval, such as `6h`.

@@ -46,6 +46,8 @@ pub enum ProblemKind {
     SpareNotReady,
     /// This member cannot write its audit file.
     AuditFailing,
+    /// Access is enforced, and the peer port of this member still accepts plain text.
+    PeerPortOpen,
     /// A certificate of this member expires soon, or has expired.
     CertificateExpires,
     /// This member cannot use a changed certificate.
@@ -79,6 +81,7 @@ impl ProblemKind {
             Self::ExchangeBlocked => "exchange-blocked",
             Self::SpareNotReady => "spare-not-ready",
             Self::AuditFailing => "audit-failing",
+            Self::PeerPortOpen => "peer-port-open",
             Self::CertificateExpires => "certificate-expires",
             Self::CertificateNotLoaded => "certificate-not-loaded",
             Self::CertificateLacksAddress => "certificate-lacks-address",

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tracing::Instrument as _;
 
 use crate::{
-    Call, Class, ClientConnection, Credentials, Effect, Error, MethodCounts, Operation, Reason, RequestBody,
+    Call, Class, ClientConnection, Credentials, Effect, Error, MethodCounts, Operation, Protocol, Reason, RequestBody,
     Requirement, UnreadResponses,
     bodies::{Bodies, Drain},
     browser::BrowserRequest,
@@ -33,6 +33,8 @@ pub struct Settings {
     pub trusted_proxies: Vec<IpNet>,
     /// Host names under which browsers may use this member without TLS, beside the advertised ones.
     pub allowed_hosts: Vec<String>,
+    /// Whether the ports for clients accept both TLS and plain text.
+    pub is_tls_optional: bool,
     /// Whether a client with TLS needs a certificate or a token, even while access is open.
     pub expects_certificates: bool,
     /// The limit of requests that wait for a change.
@@ -196,6 +198,10 @@ impl Gateway {
         let share = self.shared.requests.enter(operation.class, caller).await?;
         if !is_public(operation) {
             registry.check_access_policy(time_left).await?;
+            let is_plain_text = credentials.connection.is_some_and(|it| !it.is_encrypted());
+            if is_plain_text && self.shared.settings.is_tls_optional && operation.protocol != Protocol::Dns {
+                registry.note_plain_text();
+            }
         }
         let is_enforced = self.shared.registry.is_access_enforced();
         if !is_enforced && self.lacks_certificate(operation, credentials) && !has_valid_token(&registry) {

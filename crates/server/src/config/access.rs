@@ -129,7 +129,7 @@ fn parse_policy(
             key,
             &format!(
                 "is {address}, so other hosts could read and change everything. Choose: --secret-file (secret_file) \
-                 with a file from `quorate secret create`, the same on all members, closes the cluster; --insecure \
+                 with the secret of the cluster, or a first one from `quorate secret create`, closes it; --insecure \
                  (insecure) leaves it open. For a running cluster, see docs/upgrades.md#close-an-open-cluster"
             ),
         ),

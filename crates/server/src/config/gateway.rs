@@ -28,6 +28,7 @@ pub(super) fn parse(
     Ok(GatewaySettings {
         trusted_proxies,
         allowed_hosts: settings.allowed_hosts.clone(),
+        is_tls_optional: tls.client().mode() == TlsMode::Optional,
         expects_certificates: settings.tls_client_ca_file.is_some() && tls.client().mode() == TlsMode::Required,
         // Over HTTP/1.1, each needs a connection. HTTP/2 allows no more than that.
         blocking_requests_max: limits.client_connections_max(),

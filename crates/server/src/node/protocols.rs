@@ -13,8 +13,8 @@ use quorate_gateway::Gateway;
 use quorate_model::Address;
 use quorate_net::Resolver;
 use quorate_registry::{
-    CallerRegistry, DnsQueries, InstanceClient, LimitReports, Preparation, ReadableCatalog, Registry, TaskPolicy,
-    domain_name::Selection,
+    AccessPolicy, CallerRegistry, DnsQueries, InstanceClient, LimitReports, Preparation, ReadableCatalog, Registry,
+    TaskPolicy, domain_name::Selection,
 };
 use quorate_xds::{HostResolver, ResolvedHosts};
 use rand::{Rng, SeedableRng as _, rngs::StdRng};
@@ -205,6 +205,9 @@ impl<'a> Protocols<'a> {
         let (Some(settings), Some(sockets)) = (self.config.dns(), sockets) else {
             return Ok(());
         };
+        if settings.token_file().is_none() && self.config.access().policy() != AccessPolicy::Open {
+            tracing::warn!("DNS refuses all queries for services: this member is closed, and has no dns_token_file");
+        }
         let parts = quorate_dns::Parts {
             gateway: self.gateway_with_token("dns_token_file", settings.token_file())?,
             tasks: tasks.clone(),

@@ -1,6 +1,10 @@
 //! TLS connections to other members.
 
-use std::{io, path::Path, sync::Arc};
+use std::{
+    io,
+    path::Path,
+    sync::{Arc, Mutex, PoisonError},
+};
 
 use futures::future::BoxFuture;
 use quorate_consensus::{BoxIo, Connector};
@@ -10,6 +14,7 @@ use quorate_tls::{
 };
 
 use super::{ListenerTls, PlainTextPeers};
+use crate::throttle::Throttle;
 
 /// Connects to other members with TLS. In the mode `optional`, it falls back to plain text if the member does not use
 /// TLS, or the certificate of one of both is refused: changing to TLS must not cut off a member.
@@ -20,6 +25,8 @@ pub(crate) struct PeerConnector {
     plain_text: PlainTextPeers,
     /// The file of the secret, if the certificate is derived from it.
     secret_file: Option<Arc<Path>>,
+    /// Limits the log line about refused handshakes.
+    refused: Arc<Mutex<Throttle>>,
 }
 
 // === impl PeerConnector ===
@@ -36,6 +43,7 @@ impl PeerConnector {
             tls,
             plain_text,
             secret_file,
+            refused: Arc::default(),
         }
     }
 
@@ -55,17 +63,21 @@ impl PeerConnector {
         };
         let can_fall_back = self.tls.mode() == TlsMode::Optional;
         let mut was_closed = false;
-        let problem = loop {
+        let error = loop {
             let io = self.plain.connect(address.clone()).await?;
             match encrypt(io, Arc::clone(&config)).await {
                 Ok(encrypted) => return Ok(encrypted),
                 // A member that is starting or stopping closes connections as well. Without a second attempt, it would
                 // be connected without TLS until the next restart.
                 Err(error) if can_fall_back && !was_closed && !is_refusal(&error) => was_closed = true,
-                Err(error) => break self.explain(&error),
+                Err(error) => break error,
             }
         };
+        let problem = self.explain(&error);
         if !can_fall_back {
+            if is_refusal(&error) && self.refused.lock().unwrap_or_else(PoisonError::into_inner).allows() {
+                tracing::warn!(%address, problem, "cannot connect to a member because of TLS");
+            }
             return Err(io::Error::other(problem));
         }
         let io = self.plain.connect(address.clone()).await?;

@@ -31,7 +31,8 @@ async fn start_workers(cluster: &Cluster, secret: &Path) -> SessionWorkers {
     let credentials = create_credentials(cluster, secret, "worker").await;
     let namespace = NamespaceName::try_from("closed").unwrap();
     let builder = Client::builder().credentials_file(credentials).namespace(namespace);
-    SessionWorkers::start_with(WORKERS, seed(), |_| builder.clone()).await
+    // Clients with the seeds of other workers would get their leases.
+    SessionWorkers::start_with(WORKERS, !seed(), |_| builder.clone()).await
 }
 
 /// The certificate that a new client gets.

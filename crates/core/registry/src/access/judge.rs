@@ -31,6 +31,8 @@ pub(crate) enum Refusal {
     Lease(LeaseId),
     /// The caller may not use this strict lease.
     StrictLease(LeaseId),
+    /// The caller does not use TLS, which is still optional. This is only recorded.
+    PlainText,
 }
 
 // === impl Refusal ===
@@ -45,8 +47,8 @@ impl Refusal {
     }
 
     /// The missing permission, as the only need of a request.
-    pub(crate) fn missing(&self, needs: &Needs) -> Needs {
-        match self {
+    pub(crate) fn missing(&self, needs: &Needs) -> Option<Needs> {
+        Some(match self {
             Self::Token(_) => needs
                 .permissions
                 .first()
@@ -57,7 +59,8 @@ impl Refusal {
                 leases: vec![*lease],
                 ..Needs::default()
             },
-        }
+            Self::PlainText => return None,
+        })
     }
 }
 
@@ -117,6 +120,7 @@ impl fmt::Display for Refusal {
             Self::Permission(permission) => permission.fmt(f),
             Self::Lease(lease) => write!(f, "register on the services of lease {lease}"),
             Self::StrictLease(lease) => write!(f, "key-write on the keys of lease {lease}"),
+            Self::PlainText => f.write_str("a connection with TLS"),
         }
     }
 }
@@ -131,9 +135,11 @@ impl From<Refusal> for Error {
             Refusal::Permission(AnyPermission::Base(Permission::AnyService(action))) => Self::PermissionDenied {
                 permission: format!("{} NAMESPACE/SERVICE", action.as_str()),
             },
-            Refusal::Permission(_) | Refusal::Lease(_) | Refusal::StrictLease(_) => Self::PermissionDenied {
-                permission: refusal.to_string(),
-            },
+            Refusal::Permission(_) | Refusal::Lease(_) | Refusal::StrictLease(_) | Refusal::PlainText => {
+                Self::PermissionDenied {
+                    permission: refusal.to_string(),
+                }
+            }
         }
     }
 }

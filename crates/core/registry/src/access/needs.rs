@@ -242,7 +242,8 @@ pub(crate) fn target_of_mutation(mutation: &Mutation) -> String {
 
 /// The permission that a refused request needed, for the audit.
 pub(super) fn target_of_refusal(needs: &Needs, refusal: &Refusal) -> String {
-    if let Some(AnyPermission::Keys(KeyPermission::Scope(action, scope))) = refusal.missing(needs).permissions.first() {
+    let missing = refusal.missing(needs).unwrap_or_default();
+    if let Some(AnyPermission::Keys(KeyPermission::Scope(action, scope))) = missing.permissions.first() {
         return format!("{} {}", action.as_str(), target_of_keys(scope));
     }
     refusal.describe(needs)

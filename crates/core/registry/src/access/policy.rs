@@ -9,7 +9,7 @@ use quorate_consensus::runtime::sleep_to_tick;
 use quorate_model::FeatureLevel;
 use quorate_state::State;
 
-use super::{Caller, Credential, RequestSource};
+use super::{Caller, Credential, Needs, Refusal, RequestSource};
 use crate::{CallerRegistry, Error, Registry, TaskPolicy};
 
 /// The interval at which a closed member checks whether access is open.
@@ -101,6 +101,11 @@ impl CallerRegistry {
             Some(obstacle) => Err(Error::AccessIsOpen { obstacle }),
             None => Ok(()),
         }
+    }
+
+    /// Lists a caller without TLS among the refused ones, so that an operator finds it before TLS is required.
+    pub fn note_plain_text(&self) {
+        self.note_refusal(&Needs::default(), &Refusal::PlainText);
     }
 
     fn access_obstacle(&self) -> Option<&'static str> {

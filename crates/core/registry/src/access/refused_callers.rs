@@ -38,8 +38,8 @@ struct Record {
     shown: RefusedCaller,
     last: Duration,
     caller: Caller,
-    /// The missing permission.
-    missing: Needs,
+    /// The missing permission; none for a caller without TLS.
+    missing: Option<Needs>,
 }
 
 /// A caller without a permission that it needed.
@@ -90,7 +90,11 @@ impl RefusedCallers {
         }
         let token_problem = match refusal {
             Refusal::Token(problem) if caller.has_credential() => problem.to_string(),
-            Refusal::Token(_) | Refusal::Permission(_) | Refusal::Lease(_) | Refusal::StrictLease(_) => String::new(),
+            Refusal::Token(_)
+            | Refusal::Permission(_)
+            | Refusal::Lease(_)
+            | Refusal::StrictLease(_)
+            | Refusal::PlainText => String::new(),
         };
         let shown = RefusedCaller {
             address,
@@ -114,9 +118,8 @@ impl RefusedCallers {
     pub(crate) fn list(&self, state: &State, now: Duration, now_ms: u64) -> RefusedCallerList {
         let records = self.records();
         let is_current = |record: &&Record| {
-            Judge::new(&record.caller, state, now_ms)
-                .check(&record.missing)
-                .is_err()
+            let mut judge = Judge::new(&record.caller, state, now_ms);
+            record.missing.as_ref().is_none_or(|needs| judge.check(needs).is_err())
         };
         let callers = records.by_hash.values().filter(is_current).map(|record| RefusedCaller {
             last: now.saturating_sub(record.last),

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use quorate_consensus::{Member, MemberRole, Problem, ProblemKind, TargetRole};
 use quorate_model::MemberId;
+use quorate_tls::TlsMode;
 
 use crate::{ListenerSecurity, NodeStatus, registry::Shared};
 
@@ -84,6 +85,11 @@ impl Shared {
             let advice = "check the free space and the permissions of `audit_file`";
             problems.push(own(ProblemKind::AuditFailing, "cannot write its audit file", advice));
         }
+        if status.security.access_enforced && status.security.peer.mode == TlsMode::Optional {
+            let fault = "accepts plain text on its peer port, so any program can join although access is enforced";
+            let advice = "remove `insecure` and `peer_tls_mode` from its configuration, and restart it";
+            problems.push(own(ProblemKind::PeerPortOpen, fault, advice));
+        }
         for (callers, listener) in [("clients", &status.security.client), ("peers", &status.security.peer)] {
             if let Some(expiry) = close_expiry(listener) {
                 let fault = format!("has a certificate for {callers} that {expiry}");
@@ -92,7 +98,7 @@ impl Shared {
             }
             if let Some(cause) = &listener.problem {
                 let fault = format!("does not use its changed certificate for {callers}: {cause}");
-                let advice = "correct the files before the previous certificate expires";
+                let advice = "correct the file before the next restart, and before the previous certificate expires";
                 problems.push(own(ProblemKind::CertificateNotLoaded, &fault, advice));
             }
         }
