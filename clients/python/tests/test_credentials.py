@@ -223,7 +223,7 @@ class ClosedCluster(WithFiles):
     def test_ca_of_another_cluster_fails_with_the_name_of_the_file(self):
         other = self.directory / "other.secret"
         self.quorate("secret", "create", other, secret=False)
-        self.quorate("--secret-file", other, "secret", "refresh", self.file, secret=False)
+        self.quorate("--secret-file", other, "secret", "refresh", "--force", self.file, secret=False)
         with self.assertRaisesRegex(UnavailableError, f"{self.path}.*certificate verify failed") as raised:
             Quorate(credentials=self.path, timeout=1).resolve("web")
         self.assertNotIn("qrt_", str(raised.exception))
