@@ -6,8 +6,8 @@ use futures::{StreamExt as _, stream};
 use quorate_client::{Error, Reason};
 use quorate_model::FeatureLevel;
 use quorate_tests::{
-    Cluster, Load, Member, ProcessEnvironment, READY_WITHIN, Release, SETTLED_WITHIN, id, label, parts, registration,
-    report_figure, seed, service,
+    Cluster, Load, Member, Outcome, ProcessEnvironment, READY_WITHIN, Release, SETTLED_WITHIN, id, label, parts,
+    registration, report_figure, seed, service,
 };
 
 /// The number of the learner. The voters have the numbers before it.
@@ -120,7 +120,7 @@ async fn upgrade_and_downgrade(release: &Release, order: &[u64]) {
 }
 
 #[tokio::test]
-async fn last_release_is_upgraded_goes_back_and_is_finished_without_a_failed_call() {
+async fn last_release_is_upgraded_goes_back_and_is_finished_without_a_refused_or_lost_write() {
     let Some(release) = Release::three() else { return };
     let cluster = start(&release).await;
     let load = Load::start(&cluster, 6, seed());
@@ -143,7 +143,11 @@ async fn last_release_is_upgraded_goes_back_and_is_finished_without_a_failed_cal
 
     let history = load.stop().await;
     let calls = history.operations();
-    let failed: Vec<_> = calls.iter().filter(|call| !call.is_acknowledged()).collect();
+    // These writes have no request key, so a change of the leader may leave the outcome of one unknown.
+    let failed: Vec<_> = calls
+        .iter()
+        .filter(|it| matches!(it.outcome, Outcome::NotApplied))
+        .collect();
     assert!(failed.is_empty(), "of {} calls, these failed: {failed:?}", calls.len());
     cluster.assert_no_lost_writes(&history).await;
 }
