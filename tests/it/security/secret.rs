@@ -111,14 +111,24 @@ async fn cluster_with_the_secret_serves_credentials_and_refuses_strangers() {
         assert_eq!(client.list_roles().await.is_ok(), is_accepted);
     }
 
+    assert_no_secret_in_logs_or_snapshot(&cluster, &secret, &web).await;
+}
+
+async fn assert_no_secret_in_logs_or_snapshot(cluster: &Cluster, secret: &Path, web: &Path) {
+    let token = Secrets::read(secret).unwrap().admin_token();
     let snapshot = cluster.files().join("backup");
     cluster
-        .run_ok(&["snapshot", "save", snapshot.to_str().unwrap(), &as_admin])
+        .run_ok(&[
+            "snapshot",
+            "save",
+            snapshot.to_str().unwrap(),
+            &flag("secret-file", secret),
+        ])
         .await;
     let mut outputs: Vec<String> = cluster.members().iter().map(Member::log).collect();
     outputs.push(String::from_utf8_lossy(&fs::read(snapshot).unwrap()).into_owned());
-    let web_token = CredentialsFile::read(&web).unwrap().token;
-    for text in [fs::read_to_string(&secret).unwrap().trim(), &token, &web_token] {
+    let web_token = CredentialsFile::read(web).unwrap().token;
+    for text in [fs::read_to_string(secret).unwrap().trim(), &token, &web_token] {
         assert!(outputs.iter().all(|output| !output.contains(text)));
     }
 }

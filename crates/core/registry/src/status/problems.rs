@@ -85,11 +85,7 @@ impl Shared {
             let advice = "check the free space and the permissions of `audit_file`";
             problems.push(own(ProblemKind::AuditFailing, "cannot write its audit file", advice));
         }
-        if status.security.access_enforced && status.security.peer.mode == TlsMode::Optional {
-            let fault = "accepts plain text on its peer port, so any program can join although access is enforced";
-            let advice = "remove `insecure` and `peer_tls_mode` from its configuration, and restart it";
-            problems.push(own(ProblemKind::PeerPortOpen, fault, advice));
-        }
+        problems.extend(open_peer_port(status, id));
         for (callers, listener) in [("clients", &status.security.client), ("peers", &status.security.peer)] {
             if let Some(expiry) = close_expiry(listener) {
                 let fault = format!("has a certificate for {callers} that {expiry}");
@@ -140,6 +136,19 @@ fn announce_replacements(problems: &mut [Problem], members: &[Member]) {
             problem.advice += "; a ready spare takes its vote after `replace_after`";
         }
     }
+}
+
+fn open_peer_port(status: &NodeStatus, member: MemberId) -> Option<Problem> {
+    let is_open = status.security.access_enforced && status.security.peer.mode == TlsMode::Optional;
+    is_open.then(|| Problem {
+        kind: ProblemKind::PeerPortOpen,
+        member: Some(member),
+        message: format!(
+            "{} accepts plain text on its peer port, so any program can join although access is enforced",
+            member_name(status, member)
+        ),
+        advice: "remove `insecure` and `peer_tls_mode` from its configuration, and restart it".to_owned(),
+    })
 }
 
 fn instances_unreachable(status: &NodeStatus, member: MemberId, checks: usize) -> Problem {
