@@ -126,7 +126,7 @@ impl MemberPool {
 
     /// Returns all channels in the order in which to try them. For writes, the leader comes first: a follower would
     /// only forward them. Then come the member that responded last and those after it in the list. Members that did not
-    /// respond, or that belong to another cluster, come last.
+    /// respond follow, and those of another cluster come last: after a restore, each address has to be tried once.
     pub(super) fn by_preference(&self, for_write: bool) -> Vec<Arc<MemberChannel>> {
         let mut discovered = self.discovered();
         self.read_endpoints_if_due(&mut discovered);
@@ -146,7 +146,7 @@ impl MemberPool {
                 .cluster()
                 .is_some_and(|cluster| discovered.cluster != Some(cluster))
         };
-        channels.sort_by_cached_key(|channel| channel.is_cooling_down() || is_foreign(channel));
+        channels.sort_by_cached_key(|channel| (is_foreign(channel), channel.is_cooling_down()));
         channels
     }
 

@@ -24,7 +24,8 @@ impl From<&ResolvedInstance> for pb::Instance {
 /// The message for an instance. With `shows_secrets`, it contains the headers, queries and bodies of its checks.
 pub fn instance_to_wire(found: &ResolvedInstance, shows_secrets: bool) -> pb::Instance {
     let ResolvedInstance { instance, standing } = found;
-    let (key, spec) = (instance.key(), instance.spec());
+    let key = instance.key();
+    let spec = instance.spec();
     // Released clients reject unknown kinds, and expect an override for a state that the owner has not set.
     let overrides = if standing.is_idle() {
         standing.overrides.with(OverrideKind::Disable)

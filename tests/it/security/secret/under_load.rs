@@ -201,7 +201,7 @@ async fn cluster_with_certificates_and_tokens_of_the_last_release_upgrades_witho
         .run_ok(&["token", "create", "--role=admin", &trust, &flag("out", &token)])
         .await;
 
-    // While access is open, a member that other hosts can reach serves nobody.
+    // While access is open, a member that other hosts can reach refuses all requests.
     let member = cluster.member(3);
     restart(member, environment(None, 3)).await;
     crate::members::bootstrapping::wait_for_log(member, "set secret_file or enforce_access").await;

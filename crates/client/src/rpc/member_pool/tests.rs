@@ -147,6 +147,18 @@ fn client_switches_clusters_only_if_not_pinned_and_the_old_one_is_gone() {
 }
 
 #[tokio::test]
+async fn cooldowns_of_an_outage_do_not_delay_the_switch_to_a_restored_cluster() {
+    let (ours, restored) = (ClusterId::new(7), ClusterId::new(8));
+    let pool = pool(&[&address(1), &address(2), &address(3)]);
+    for channel in pool.by_preference(false) {
+        assert_eq!(pool.check_cluster(&channel, ours), Ok(()));
+        channel.start_cooldown();
+    }
+    let results = [(); 3].map(|()| pool.check_cluster(&pool.by_preference(false)[0], restored));
+    assert_eq!(results, [Err(ours), Err(ours), Ok(())]);
+}
+
+#[tokio::test]
 async fn half_of_the_addresses_are_not_enough_to_switch_clusters() {
     let (ours, other) = (ClusterId::new(7), ClusterId::new(8));
     let pool = pool(&[&refusing_address(), &address(2)]);
