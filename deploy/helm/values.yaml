@@ -150,7 +150,7 @@ mirrors: {}
 #    namespaces: [default]
 #    # 2 adds a spare process. The target needs feature level 4.
 #    replicas: 1
-#    # Active copies keep their traffic while they are suspect. The default is true for a source that is Consul.
+#    # Active copies keep their traffic while they are suspect.
 #    keepSuspect: false
 #    # Lets a comparison remove most of the copies. Unset it afterwards.
 #    allowRemoval: false

@@ -55,7 +55,7 @@ groups:
       - alert: QuorateMemberProblem
         expr: |
           max by (job, kind, member_id) (
-            quorate_problems{kind!~"no-quorum|no-leader|commit-stalled|read-only|not-ready|audit-failing|certificate-expires|certificate-not-loaded|token-expires"}
+            quorate_problems{kind!~"no-quorum|no-leader|commit-stalled|read-only|not-ready|audit-failing|certificate-expires|certificate-not-loaded|token-expires|service-down"}
               and on (job, instance) quorate_ready == 1
           ) > 0
         for: 2m

@@ -12,6 +12,7 @@ mod nodes;
 mod operator;
 mod readers;
 mod rolling;
+mod week;
 mod writers;
 
 use futures::{StreamExt as _, stream};

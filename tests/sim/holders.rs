@@ -18,7 +18,9 @@ use std::{
 };
 
 use quorate_client::{Builder, Client, Error, LeaseOptions, Lifetime, RegisterOptions};
-use quorate_model::{Consistency, Filter, LeaseId, LeaseTtl, RemoveAfter, Renewal, ResolvedInstance, ServiceName};
+use quorate_model::{
+    Consistency, Filter, LeaseId, LeaseTtl, MinAvailable, RemoveAfter, Renewal, ResolvedInstance, ServiceName,
+};
 use quorate_tests::{id, parts, registration, service};
 
 /// Number of holders, and of leases that each of them keeps alive.
@@ -28,8 +30,8 @@ const LEASES_PER_HOLDER: u32 = 5;
 /// Holders in the zone that is paused: 60 % of all.
 const ZONE_HOLDERS: u32 = 3;
 
-/// Fewest live instances that a default read may return. A few lapses, below the threshold of the guard, may be
-/// missing.
+/// The minimum of the fleet, and so the fewest instances that a default read may return. A few lapses, below the
+/// threshold of the guard, may be missing.
 const RESOLVED_MIN: usize = (HOLDERS * LEASES_PER_HOLDER) as usize - 4;
 
 /// Interval between two checks of the observer.
@@ -143,6 +145,10 @@ impl LeaseHolders {
         abandon_at: Duration,
     ) -> turmoil::Result {
         let granting = builder.clone().deadline(Duration::from_secs(20)).build()?;
+        let minimum = MinAvailable::try_from(u32::try_from(RESOLVED_MIN)?)?;
+        while number == 1 && granting.set_min_available(&service("fleet"), minimum).await.is_err() {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
         let mut renewed_leases = Vec::new();
         for index in 0..LEASES_PER_HOLDER {
             renewed_leases.push(self.open(&granting, number, &service("fleet"), index, ttl).await?);

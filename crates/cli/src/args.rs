@@ -95,7 +95,7 @@ pub(crate) use timeline::EventsArgs;
 pub(crate) use tls::{TlsArgs, TlsCaArgs, TlsIssueArgs, TlsPurpose, TlsVerb};
 pub(crate) use upgrade::{UpgradeArgs, UpgradeVerb};
 pub(crate) use watch::WatchArgs;
-pub(crate) use xds::{BootstrapArgs, BootstrapVerb, DismissArgs, EnvoyArgs, GrpcArgs, Language, XdsArgs, XdsVerb};
+pub(crate) use xds::{BootstrapArgs, BootstrapVerb, EnvoyArgs, GrpcArgs, Language, XdsArgs, XdsVerb};
 
 /// The help heading of the global options.
 const GLOBAL: &str = "Global options";
@@ -349,14 +349,14 @@ pub(crate) struct InstanceArgs {
 /// Options of writes that can wait for propagation.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct PropagateArgs {
-    /// Wait until every member has applied the write and every watching client has acknowledged it.
+    /// Wait until no client in reach uses the previous state.
     ///
-    /// Afterwards no watching client uses the previous state. If some members or clients have not done so
-    /// in time, they are listed, and the command exits with 4.
+    /// Members and watchers have to acknowledge the write, and the caches of DNS, Consul and Eureka clients have to
+    /// expire. If that has not happened in time, the command lists the reasons, and exits with 4.
     #[arg(long)]
     wait: bool,
     /// The timeout of --wait, in addition to --timeout.
-    #[arg(long, value_name = "TIME", value_parser = wait_time, default_value = "10s", requires = "wait")]
+    #[arg(long, value_name = "TIME", value_parser = wait_time, default_value = "80s", requires = "wait")]
     wait_timeout: Propagate,
 }
 

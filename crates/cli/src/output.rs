@@ -85,6 +85,7 @@ pub(crate) use migrate::MigrationView;
 pub(crate) use mirror::OriginsView;
 pub(crate) use operator::{OverrideClearedView, OverrideSetView, OverridesView, SettingsSetView, SettingsView};
 pub(crate) use progress::ProgressLine;
+pub(crate) use propagation::laggard_line;
 pub(crate) use quota::{QuotaClearedView, QuotaSetView, QuotasView, UsageReportView, prefix_table};
 pub(crate) use search::{FoundView, HostChangedView, NamespacesView};
 pub(crate) use snapshot::{NewerSnapshotView, SnapshotView};
@@ -95,7 +96,7 @@ pub(crate) use upgrade::{UpgradeFinishedView, UpgradeStatusView};
 pub(crate) use view::{Detail, View};
 pub(crate) use watch::{WatchStateView, WatchView};
 pub(crate) use watch_figures::WatchFiguresView;
-pub(crate) use xds::{XdsClientsView, XdsDismissedView};
+pub(crate) use xds::XdsClientsView;
 
 /// Prints a result on stdout.
 pub(crate) fn print(view: &impl View, format: OutputFormat) -> Result<(), Failure> {

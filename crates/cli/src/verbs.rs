@@ -28,13 +28,21 @@ mod upgrade;
 mod watch;
 mod xds;
 
-use std::{future::Future, io, path::Path, process::ExitCode, sync::Once, time::Duration};
+use std::{
+    future::Future,
+    future::{pending, ready},
+    io,
+    path::Path,
+    process::ExitCode,
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 
 use clap::CommandFactory as _;
 use quorate_client::{Builder, Client, ClusterResponse, Error, StatusReport, keys::Keys};
-use quorate_model::{Availability, InstanceId, MemberAddress, NamespaceName, ServiceName};
+use quorate_model::{Availability, InstanceId, MemberAddress, NamespaceName, Propagate, ServiceName};
 use quorate_server::DataDir;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::{
     args::{Cli, ClientVerb, GlobalArgs, OutputFormat, PropagateArgs, Verb},
@@ -49,6 +57,10 @@ const NAMES_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The time after which a write with `--wait` explains its delay. Propagation usually takes milliseconds.
 const WAIT_NOTICE_DELAY: Duration = Duration::from_secs(2);
+
+/// The time in which members name what a slow write waits for, and the most lines about that.
+const EXPLAIN_MS: u64 = 1_000;
+const EXPLAINED_MAX: usize = 5;
 
 /// Runs a command, and returns its exit code. The caller prints the error.
 pub(crate) fn run(cli: Cli) -> Result<ExitCode, Failure> {
@@ -99,25 +111,25 @@ async fn probe(global: &GlobalArgs) -> Result<ExitCode, Failure> {
     Err(Failure::Unavailable(problems.join("; ")))
 }
 
-/// Waits for a write. If it has `--wait` and is slow, prints the limit and the usual reasons, once for each command.
-fn with_wait_notice<F: Future>(wait: &PropagateArgs, write: F) -> impl Future<Output = F::Output> + use<F> {
-    static NOTICE: Once = Once::new();
-    let limit = wait.propagate().map(|limit| Duration::from_millis(limit.as_ms()));
-    // Boxed, or the returned future would contain it twice.
-    let mut write = Box::pin(write);
-    async move {
-        if let Some(limit) = limit.filter(|limit| *limit > WAIT_NOTICE_DELAY) {
-            if let Ok(result) = timeout(WAIT_NOTICE_DELAY, &mut write).await {
-                return result;
-            }
-            NOTICE.call_once(|| {
-                output::print_message(format_args!(
-                    "waiting up to {limit:?} (--wait-timeout) for all members and watchers; the restart of a member or \
-                     the disconnect of a watcher delays that by up to 15s"
-                ));
-            });
+/// Waits for a write. If it has `--wait` and is slow, also runs `explain`, once for each command.
+async fn with_wait_notice<F: Future>(wait: &PropagateArgs, write: F, explain: impl Future<Output = ()>) -> F::Output {
+    static IS_PRINTED: AtomicBool = AtomicBool::new(false);
+    let notice = async {
+        sleep(WAIT_NOTICE_DELAY).await;
+        if let Some(limit) = wait.propagate().map(Propagate::as_duration)
+            && limit > WAIT_NOTICE_DELAY
+            && !IS_PRINTED.swap(true, Ordering::Relaxed)
+        {
+            output::print_message(format_args!(
+                "waiting up to {limit:?} (--wait-timeout) for all members, watchers and caches of clients"
+            ));
+            explain.await;
         }
-        write.await
+        pending().await
+    };
+    tokio::select! {
+        result = write => result,
+        result = notice => result,
     }
 }
 
@@ -162,17 +174,13 @@ impl Context {
             ClientVerb::Report(args) => change::report(self, &args).await,
             ClientVerb::Batch(args) => change::batch(self, &args).await,
             ClientVerb::Drain(args) => {
-                change::set_availability(
-                    &self.forced(args.force),
-                    &args.change,
-                    Availability::Draining,
-                    args.time,
-                )
-                .await
+                change::set_availability(self, &args.change, (Availability::Draining, args.time), args.force).await
             }
-            ClientVerb::Enable(args) => change::set_availability(self, &args, Availability::Enabled, None).await,
+            ClientVerb::Enable(args) => {
+                change::set_availability(self, &args, (Availability::Enabled, None), false).await
+            }
             ClientVerb::Disable(args) => {
-                change::set_availability(&self.forced(args.force), &args.change, Availability::Disabled, None).await
+                change::set_availability(self, &args.change, (Availability::Disabled, None), args.force).await
             }
             ClientVerb::Resolve(args) => read::resolve(self, &args).await,
             ClientVerb::Pick(args) => read::pick(self, &args).await,
@@ -244,7 +252,26 @@ impl Context {
         wait: &PropagateArgs,
         request: impl Future<Output = Result<ClusterResponse<T>, Error>>,
     ) -> impl Future<Output = Result<ClusterResponse<T>, Failure>> {
-        self.send(with_wait_notice(wait, request))
+        self.send(with_wait_notice(wait, Box::pin(request), ready(())))
+    }
+
+    /// The same for a write to a service. If it is slow, this prints what it waits for.
+    fn send_change<T>(
+        &self,
+        (service, wait): (Option<&ServiceName>, &PropagateArgs),
+        request: impl Future<Output = Result<ClusterResponse<T>, Error>>,
+    ) -> impl Future<Output = Result<ClusterResponse<T>, Failure>> {
+        let explain = async move {
+            let Some((service, time)) = service.zip(Propagate::from_ms(EXPLAIN_MS).ok()) else {
+                return;
+            };
+            // The write reports any error.
+            let lagging = self.send(self.client.await_propagation(service, time)).await;
+            for laggard in lagging.iter().flat_map(|it| &it.value.laggards).take(EXPLAINED_MAX) {
+                output::print_message(format_args!("waiting for {}", output::laggard_line(laggard)));
+            }
+        };
+        self.send(with_wait_notice(wait, Box::pin(request), Box::pin(explain)))
     }
 
     /// Requests the names of the members, once. If that fails, the output has only their ids.

@@ -67,6 +67,8 @@ pub struct Client {
     condition: Option<Precondition>,
     /// Whether single writes overrule the minimum of available instances, see [`forced`](Self::forced).
     force: bool,
+    /// Whether overrides may match no instance, see [`in_advance`](Self::in_advance).
+    in_advance: bool,
 }
 
 // === impl Client ===
@@ -95,6 +97,7 @@ impl Client {
             propagate: None,
             condition: None,
             force: false,
+            in_advance: false,
         }
     }
 
@@ -191,6 +194,15 @@ impl Client {
         }
     }
 
+    /// Returns a client whose overrides may name an id, a version or a zone that no instance has yet.
+    #[must_use]
+    pub fn in_advance(&self) -> Self {
+        Self {
+            in_advance: true,
+            ..self.clone()
+        }
+    }
+
     /// Lets further requests of all clones open new connections. After the host has lost its address, this saves the
     /// seconds in which each old connection times out. Running requests and streams keep their connections.
     pub fn reconnect(&self) {
@@ -209,6 +221,7 @@ impl Client {
             propagate: None,
             condition: None,
             force: false,
+            in_advance: false,
             ..self.clone()
         }
     }

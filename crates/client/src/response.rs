@@ -14,6 +14,7 @@ mod explain;
 #[cfg(test)]
 mod fuzz;
 mod guard;
+mod host;
 mod lease;
 mod members;
 mod metrics;
@@ -36,6 +37,7 @@ pub(crate) use batch::ItemOutcomes;
 pub use callers::*;
 pub use explain::*;
 pub use guard::*;
+pub use host::{HostChanged, HostInstance};
 pub use lease::*;
 pub use members::*;
 pub use metrics::*;

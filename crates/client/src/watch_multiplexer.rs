@@ -15,7 +15,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use quorate_model::{Owner, ServicePattern, SessionId, WatchTarget};
+use quorate_model::{Owner, WatchTarget};
 use quorate_proto::request::watch::ProgressInterval;
 use tokio::{
     sync::{mpsc, oneshot},
@@ -96,7 +96,7 @@ struct NewWatch {
     target: WatchTarget,
     from: Option<WatchPosition>,
     loads: bool,
-    mirror: (Option<SessionId>, Option<SessionId>, Vec<ServicePattern>),
+    mirror: bool,
     queue: Arc<EventQueue>,
 }
 
@@ -119,7 +119,7 @@ impl WatchMultiplexer {
         target: WatchTarget,
         from: Option<WatchPosition>,
         loads: bool,
-        mirror: (Option<SessionId>, Option<SessionId>, Vec<ServicePattern>),
+        mirror: bool,
     ) -> WatchHandle {
         let token = self.next_token.fetch_add(1, Ordering::Relaxed);
         let queue = Arc::new(EventQueue::default());

@@ -6,7 +6,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use quorate_model::{Filter, NamePrefix, ServiceName, ServicePattern, SessionId, WatchScope, WatchTarget};
+use quorate_model::{Filter, NamePrefix, ServiceName, WatchScope, WatchTarget};
 use tokio::time::timeout;
 use tokio_stream::Stream;
 
@@ -27,7 +27,7 @@ pub struct WatchBuilder {
     target: WatchTarget,
     from: Option<WatchPosition>,
     loads: bool,
-    mirror: (Option<SessionId>, Option<SessionId>, Vec<ServicePattern>),
+    mirror: bool,
     manual_acks: bool,
 }
 
@@ -121,7 +121,7 @@ impl WatchBuilder {
             target: WatchTarget { scope, filter },
             from: None,
             loads: false,
-            mirror: (None, None, Vec::new()),
+            mirror: false,
             manual_acks: false,
         }
     }
@@ -149,19 +149,11 @@ impl WatchBuilder {
         self
     }
 
-    /// Sets the `mirror_id` and the `former_mirror_id` of the subscription.
+    /// Marks the watch as that of a mirror: writes keep waiting for it for a while after it has ended.
     #[doc(hidden)]
     #[must_use]
-    pub fn for_mirror(mut self, id: Option<SessionId>, former: Option<SessionId>) -> Self {
-        self.mirror = (id, former, Vec::new());
-        self
-    }
-
-    /// Sets the `mirror_id` and the `mirror_exports` of the subscription.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn for_export(mut self, id: Option<SessionId>, services: Vec<ServicePattern>) -> Self {
-        self.mirror = (id, None, services);
+    pub fn for_mirror(mut self) -> Self {
+        self.mirror = true;
         self
     }
 

@@ -6,7 +6,6 @@ mod holds;
 mod job;
 mod plan;
 mod ports;
-mod presence;
 mod slices;
 mod targets;
 #[cfg(test)]
@@ -22,7 +21,6 @@ use quorate_client::{
 };
 use tokio::time::Instant;
 
-pub(crate) use self::presence::withdraw;
 use self::{
     backlog::Backlog,
     holds::Holds,
@@ -81,10 +79,7 @@ impl<'a> Export<'a> {
             Ok(prefix) => client.watch_prefix(prefix, Filter::default()),
             Err(_) => client.watch_namespace(Filter::default()),
         };
-        let id = identity
-            .export_id(&args.cluster_name)
-            .filter(|_| !args.is_single_pass());
-        let watch = watch.for_export(id, presence::services(namespace, &patterns));
+        let watch = if args.is_single_pass() { watch } else { watch.for_mirror() };
         let owner = Some(args.cluster_name.owner());
         let keeps = move |instance: &ResolvedInstance| {
             instance.spec().holder().owner != owner

@@ -39,14 +39,6 @@ pub(crate) enum Unidentified {
     NameTaken(String),
 }
 
-impl Identity {
-    /// Identifies the exports across processes.
-    pub(crate) fn export_id(&self, cluster: &ClusterName) -> Option<SessionId> {
-        let text = format!("{} {}", cluster.as_str(), self.kubernetes);
-        xxh3_64(text.as_bytes()).try_into().ok()
-    }
-}
-
 impl NameKey {
     pub(crate) fn new(client: &Client, cluster: &ClusterName) -> Self {
         let name = format!("quorate-kubernetes/{}", cluster.as_str());

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 use crate::{
     api::Api,
     args::Args,
-    export::{Export, withdraw},
+    export::Export,
     feed::PROGRESS_INTERVAL,
     identity::{Identity, NameKey, Unidentified},
     import::Import,
@@ -81,12 +81,6 @@ impl Supervisor<'_> {
             return Err(incomplete());
         }
         if self.args.purge && !self.args.only_matching {
-            let id = identity.export_id(&self.args.cluster_name);
-            let purged = self.args.export_namespaces().into_iter().filter(|_| !self.args.dry_run);
-            let withdrawals = purged.map(|namespace| withdraw(self.client.with_namespace(namespace.clone()), id));
-            if join_all(withdrawals).await.contains(&false) {
-                return Err("cannot tell Quorate that the exports are gone; run the command again".to_owned());
-            }
             self.release_name().await.map_err(|problem| problem.message)?;
         }
         Ok(())

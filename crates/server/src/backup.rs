@@ -19,7 +19,7 @@ use quorate_storage::{
 use rand::{Rng, RngExt as _};
 use tokio::runtime::Builder;
 
-use crate::{SystemClock, node::xds_rosters::await_former_clients, process::seeded_rng};
+use crate::{SystemClock, process::seeded_rng};
 
 /// The addresses of the first member of a restored cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -103,7 +103,6 @@ pub fn restore_snapshot(
     // Errors are also returned to the tasks that wait for the log, and nothing else has to be stopped.
     let on_fatal: OnFatal = Arc::new(|_| ());
     let storage = draft.create(new.identity(), &clock, &on_fatal)?;
-    await_former_clients(draft.path(), &saved)?;
     let summary = restore_into(storage, saved, &new)?;
     draft.publish()?;
     Ok(summary)

@@ -31,8 +31,6 @@ mod startup_peer_server;
 mod timeline;
 mod waiting;
 mod watchdogs;
-mod xds_outage;
-pub(crate) mod xds_rosters;
 
 use std::{fmt, sync::Arc};
 

@@ -4,7 +4,7 @@
 
 use quorate_client::Write;
 use quorate_model::InstanceSearch;
-use quorate_tests::{Cluster, id, parts, registration, service};
+use quorate_tests::{Cluster, SETTLED_WITHIN, ensure, eventually, id, parts, registration, service};
 
 use super::json;
 
@@ -49,13 +49,14 @@ async fn instances_of_a_host_are_listed_drained_and_enabled() {
     assert_eq!(states("instances web --address=10.0.0.2").await, ["b enabled"]);
     assert_eq!(states("resolve web --region=eu").await, ["a enabled"]);
 
-    let drained = run("drain --address=10.0.0.1 --wait").await.exited_with(0);
-    drained.assert_stderr_line(&["1 instance outside the namespace default", "--all-namespaces"]);
+    let drained = run("drain --address=10.0.0.1 --wait").await.exited_with(4);
+    assert!(drained.stdout.contains("still gets traffic in other namespaces"));
+    assert!(drained.stderr.contains("1 instance outside the namespace default"));
     assert_eq!(
         states("instances -A").await,
         ["c disabled", "a draining", "b enabled", "d enabled"]
     );
-    run("drain --address=10.0.0.1 -A").await.exited_with(0);
+    run("drain --address=10.0.0.1 -A --wait").await.exited_with(0);
     run("enable web --address=10.0.0.1 -n staging").await.exited_with(0);
     assert_eq!(
         states("instances web -A").await,
@@ -110,4 +111,48 @@ async fn search_continues_after_full_and_empty_pages() {
     let found = client.find_instances(&search).await.unwrap().value;
     let keys = found.iter().map(|instance| instance.key().to_string());
     assert!(keys.eq((0..1_100).map(|number| format!("default/c/{number:04}"))));
+}
+
+#[tokio::test]
+async fn override_succeeds_only_if_it_takes_out_all_that_it_names() {
+    let cluster = Cluster::start(1).await;
+    for (line, code) in [
+        (
+            "register web --id=a --address=10.0.0.1 --port=80 --zone=a --version=1",
+            0,
+        ),
+        ("register db --id=b --address=10.0.0.2 --port=80 --zone=a -n staging", 0),
+        ("override set web --id=x --disable --reason=r", 3),
+        ("override set web --version=2 --weight=1 --reason=r", 3),
+        ("override set --zone-out=x --reason=r", 3),
+        ("override set --zone-out=x --reason=r -A", 3),
+        ("override set web --id=x --disable --reason=r --in-advance", 0),
+        ("override set web --id=x --disable --reason=changed", 0),
+        ("override set --zone-out=a --reason=r --wait", 4),
+        ("override set --zone-out=a --reason=r --wait -A", 0),
+        ("pick db -n staging", 3),
+        ("override clear --zone-out=a -A", 0),
+        ("pick db -n staging", 0),
+    ] {
+        let finished = cluster.run(&line.split(' ').collect::<Vec<_>>()).await;
+        finished.exited_with(code);
+    }
+}
+
+#[tokio::test]
+async fn status_and_lists_show_a_service_without_its_instances() {
+    let cluster = Cluster::start(1).await;
+    cluster
+        .run_ok(&["service", "set", "web", "--min-available=1", "-n", "shop"])
+        .await;
+    let services = rows(&cluster, "services -A", "services", &["namespace", "name"]).await;
+    assert_eq!(services, ["shop web"]);
+    let register = "register db --id=a --address=10.0.0.1 --port=80 --ttl=2s";
+    cluster.run_ok(&register.split(' ').collect::<Vec<_>>()).await;
+    eventually(SETTLED_WITHIN, "the status names both", async || {
+        let status = cluster.run(&["status"]).await.stdout;
+        let problems = ["shop/web has 0 of its minimum", "default/db has lost all"];
+        ensure(problems.iter().all(|problem| status.contains(problem)), status)
+    })
+    .await;
 }

@@ -166,10 +166,7 @@ async fn propagation_waits_for_the_watchers_of_the_key_on_all_members() {
     let _unrelated = other.watch(named("unrelated", 2, "shop/")).await.unwrap();
     let write = async |value: u32, timeout_ms| {
         let request = pb::PutKeyRequest {
-            propagate: Some(pb::Propagate {
-                timeout_ms,
-                skip_long_missing: false,
-            }),
+            propagate: Some(pb::Propagate { timeout_ms }),
             ..put("app/a", value.to_string())
         };
         writer.put_key(request).await.unwrap().propagation.unwrap()

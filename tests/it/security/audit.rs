@@ -196,7 +196,7 @@ async fn only_the_audit_names_an_unreadable_service_that_causes_a_refusal() {
     let audited = AuditedMember::start().await;
     write_copies(&audited.cluster, "east", "Secret", 1).await;
     let admin = setup::enforce(&audited.cluster).await;
-    let narrow = setup::caller(&admin, "narrow", &["mirror east default/api", "operate default/secret"]).await;
+    let narrow = setup::caller(&admin, "narrow", &["mirror east default/api"]).await;
     let list = access::ListCopiesRequest {
         origin: "east".to_owned(),
         ..access::ListCopiesRequest::default()
@@ -205,20 +205,13 @@ async fn only_the_audit_names_an_unreadable_service_that_causes_a_refusal() {
         origin: "east".to_owned(),
         namespace: String::new(),
     };
-    let dismiss = access::DismissXdsClientsRequest {
-        namespace: String::new(),
-        service: "secret".to_owned(),
-        address: "*".to_owned(),
-    };
     let listed = narrow.ask::<()>("cluster.v1.Mirrors/ListCopies", &list).await;
     let renewed = narrow.ask::<()>("cluster.v1.Mirrors/RenewCopies", &renew).await;
-    let dismissed = narrow.ask::<()>("cluster.v1.Xds/DismissXdsClients", &dismiss).await;
     audited.cluster.member(1).terminate().await;
     let records = records(&audited.audit_file());
     for (result, method, action) in [
         (listed, "Mirrors.ListCopies", "mirror east"),
         (renewed, "Mirrors.RenewCopies", "mirror east"),
-        (dismissed, "Xds.DismissXdsClients", "operate"),
     ] {
         let expected = format!("the token lacks the permission `{action} default/*`: add it to a role of the token");
         assert_eq!(result.unwrap_err().message(), expected);

@@ -219,6 +219,10 @@ impl Reader {
 }
 
 impl Shares {
+    pub(super) fn ports(&self) -> Vec<u16> {
+        self.0.keys().copied().collect()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -78,7 +78,6 @@ impl PropagatedDrain {
             availability: pb::Availability::Draining.into(),
             propagate: Some(pb::Propagate {
                 timeout_ms: u64::try_from(self.timeout.as_millis()).unwrap_or(u64::MAX),
-                skip_long_missing: false,
             }),
             ..pb::SetAvailabilityRequest::default()
         };

@@ -242,7 +242,7 @@ impl WatcherRun {
                     revision: Revision::new(at.revision),
                 }),
                 loads: false,
-                mirror: (None, None, Vec::new()),
+                mirror: false,
             }));
         }
         first_messages

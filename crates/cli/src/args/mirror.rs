@@ -45,7 +45,7 @@ pub(crate) struct MirrorRunArgs {
     /// Clients get the copies only while their service has no live local instance.
     #[arg(long)]
     pub(crate) standby: bool,
-    /// Active copies keep their traffic after 30 seconds as suspect. By default, only those from Consul do.
+    /// Active copies keep their traffic after 30 seconds as suspect.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) keep_suspect: Option<bool>,
     /// Also copy the copies that the mirror with this name has written to the Consul of --from.

@@ -25,8 +25,8 @@ pub(crate) struct OverrideArgs {
 pub(crate) enum OverrideVerb {
     /// Set an override: disable an instance, a version or a zone, or change the weight of an instance or a version.
     ///
-    /// An override does not need an existing instance. It stays in effect until it is cleared or expires, even if the
-    /// instance is registered again. Exits with 7 if too few instances would remain available.
+    /// An override stays in effect until it is cleared or expires, even if the instance is registered again. Exits with
+    /// 3 if no instance matches, and with 7 if too few instances would remain available.
     Set(Box<OverrideSetArgs>),
     /// Clear an override.
     ///
@@ -43,7 +43,7 @@ pub(crate) struct OverrideSetArgs {
     /// The service. With `--zone-out` it is optional; without it, the override applies to all services of the
     /// namespace.
     #[arg(required_unless_present = "zone_out")]
-    service: Option<ServiceName>,
+    pub(crate) service: Option<ServiceName>,
     /// The instance id.
     #[arg(long, conflicts_with = "zone_out", required_unless_present_any = ["zone_out", "version"])]
     id: Option<InstanceId>,
@@ -68,6 +68,12 @@ pub(crate) struct OverrideSetArgs {
     /// Set the override even if a service then has fewer available instances than its minimum, or none.
     #[arg(long)]
     pub(crate) force: bool,
+    /// Set the override even if no instance has the id, the version or the zone yet.
+    #[arg(long)]
+    pub(crate) in_advance: bool,
+    /// Disable the zone in all namespaces that have instances there.
+    #[arg(long, short = 'A', requires = "zone_out", conflicts_with_all = ["id", "version"])]
+    pub(crate) all_namespaces: bool,
     #[command(flatten)]
     pub(crate) wait: PropagateArgs,
 }
@@ -78,7 +84,7 @@ pub(crate) struct OverrideSetArgs {
 pub(crate) struct OverrideClearArgs {
     /// The service. With `--zone-out` it is optional: omit it if it was omitted when the override was set.
     #[arg(required_unless_present = "zone_out")]
-    service: Option<ServiceName>,
+    pub(crate) service: Option<ServiceName>,
     /// The instance id.
     #[arg(long, conflicts_with = "zone_out", required_unless_present_any = ["zone_out", "version"])]
     id: Option<InstanceId>,
@@ -97,6 +103,9 @@ pub(crate) struct OverrideClearArgs {
     /// Clear the override even if the service then has fewer available instances than its minimum.
     #[arg(long)]
     pub(crate) force: bool,
+    /// Clear the override of the zone in all namespaces.
+    #[arg(long, short = 'A', requires = "zone_out", conflicts_with_all = ["id", "version"])]
+    pub(crate) all_namespaces: bool,
     #[command(flatten)]
     pub(crate) wait: PropagateArgs,
 }

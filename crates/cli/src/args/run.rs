@@ -46,10 +46,10 @@ pub(crate) struct RunArgs {
     /// The instance lapses after this time if this process is killed.
     #[arg(long, value_name = "TIME", value_parser = lease_ttl, default_value = "15s")]
     ttl: LeaseTtl,
-    /// The longest wait until all members and watchers have applied the drain.
-    #[arg(long, value_name = "TIME", value_parser = wait_time, default_value = "10s")]
+    /// The longest wait until no client in reach uses the instance, as for `drain --wait`.
+    #[arg(long, value_name = "TIME", value_parser = wait_time, default_value = "80s")]
     pub(crate) wait_timeout: Propagate,
-    /// The time from then until the command gets the signal: for running requests, and for clients that do not watch.
+    /// The time from then until the command gets the signal: for running requests, and for clients with other caches.
     #[arg(long, value_name = "TIME", value_parser = stop_delay, default_value = "2s")]
     pub(crate) stop_delay: Duration,
     /// The program and its arguments.

@@ -26,25 +26,6 @@ pub(crate) enum XdsVerb {
     ///
     /// Exits with 4 after the list if a member did not respond.
     Clients,
-    /// Stop waiting for xDS clients and mirrors that are gone.
-    ///
-    /// --wait names a client that has fallen silent or lost its member, because the client may still call its last
-    /// endpoints. Dismiss it when you know that it has stopped. Connected clients are not affected.
-    Dismiss(DismissArgs),
-}
-
-/// See [`XdsVerb::Dismiss`].
-#[derive(Debug, Args)]
-#[command(group = ArgGroup::new("clients").required(true))]
-pub(crate) struct DismissArgs {
-    /// Only for this service. By default, for all services of all namespaces.
-    pub(crate) service: Option<ServiceName>,
-    /// The address that --wait has named, with or without its port.
-    #[arg(long, value_name = "ADDR", group = "clients")]
-    pub(crate) address: Option<String>,
-    /// The missing clients at all addresses.
-    #[arg(long, group = "clients")]
-    all: bool,
 }
 
 /// The program that reads the bootstrap file.

@@ -17,6 +17,7 @@ pub(super) struct PropagationView {
     laggards: Vec<LaggardView>,
     laggard_count: u32,
     acknowledged_count: u32,
+    skipped: Vec<LaggardView>,
 }
 
 /// A member that has not applied the write, or a session that has not acknowledged it.
@@ -49,7 +50,11 @@ impl PropagationView {
             count_text(self.acknowledged_count.into(), "watcher")
         );
         if self.laggard_count == 0 {
-            return format!("propagated, {acknowledged}");
+            let skipped = self
+                .skipped
+                .iter()
+                .map(|it| format!("\nno longer waited for {}", it.line()));
+            return skipped.fold(format!("propagated, {acknowledged}"), |text, line| text + &line);
         }
         let laggards = count_text(self.laggard_count.into(), "laggard");
         let head = format!("not fully propagated: {laggards}, {acknowledged}");
@@ -85,6 +90,11 @@ impl LaggardView {
     }
 }
 
+/// A laggard as one line.
+pub(crate) fn laggard_line(laggard: &Laggard) -> String {
+    LaggardView::from(laggard).line()
+}
+
 /// Appends the result of the propagation barrier to the output of a write.
 pub(super) fn append_propagation(result: String, propagation: Option<&PropagationView>) -> String {
     match propagation {
@@ -99,6 +109,7 @@ impl From<&Propagation> for PropagationView {
             laggards: propagation.laggards.iter().map(LaggardView::from).collect(),
             laggard_count: propagation.laggard_count,
             acknowledged_count: propagation.acknowledged_count,
+            skipped: propagation.skipped.iter().map(LaggardView::from).collect(),
         }
     }
 }

@@ -1,14 +1,14 @@
 //! Results of the commands that cover several services.
 
-use quorate_client::{ClusterResponse, Error, Header, InstanceUpdated, NamespaceSummary};
-use quorate_model::{InstanceKey, ResolvedInstance};
+use quorate_client::{ClusterResponse, HostChanged, NamespaceSummary};
+use quorate_model::ResolvedInstance;
 use serde::Serialize;
 
 use super::{
     format::count_text,
     header::HeaderView,
     instance::{InstanceView, SEARCH_COLUMNS},
-    propagation::PropagationView,
+    propagation::{PropagationView, append_propagation},
     table::{Column, table},
     view::{Detail, View},
 };
@@ -39,6 +39,7 @@ pub(crate) struct FoundView {
 pub(crate) struct HostChangedView {
     header: HeaderView,
     instances: Vec<ChangeView>,
+    propagation: Option<PropagationView>,
 }
 
 #[derive(Debug, Serialize)]
@@ -49,7 +50,6 @@ struct ChangeView {
     changed: bool,
     /// Why the write failed; empty if it succeeded.
     problem: String,
-    propagation: Option<PropagationView>,
 }
 
 const NAMESPACE_COLUMNS: &[Column<NamespaceView>] = &[
@@ -62,14 +62,10 @@ const CHANGE_COLUMNS: &[Column<ChangeView>] = &[
     Column::new("NAMESPACE", |change| change.namespace.clone()),
     Column::new("SERVICE", |change| change.service.clone()),
     Column::new("ID", |change| change.id.clone()),
-    Column::new("RESULT", |change| {
-        let result = if change.changed { "changed" } else { "unchanged" };
-        let propagation = change.propagation.as_ref().map(PropagationView::lines);
-        match (change.problem.as_str(), propagation) {
-            ("", None) => result.to_owned(),
-            ("", Some(propagation)) => format!("{result}, {propagation}"),
-            (problem, _) => problem.to_owned(),
-        }
+    Column::new("RESULT", |change| match (change.problem.as_str(), change.changed) {
+        ("", true) => "changed".to_owned(),
+        ("", false) => "unchanged".to_owned(),
+        (problem, _) => problem.to_owned(),
     }),
 ];
 
@@ -93,7 +89,8 @@ impl View for HostChangedView {
     fn text(&self, detail: Detail) -> String {
         let table = table(CHANGE_COLUMNS, &self.instances, detail);
         let count = count_text(self.instances.len() as u64, "instance");
-        format!("{table}\n\n{count}; {}", self.header.line())
+        let result = format!("{table}\n\n{count}; {}", self.header.line());
+        append_propagation(result, self.propagation.as_ref())
     }
 }
 
@@ -120,21 +117,24 @@ impl From<&ClusterResponse<Vec<ResolvedInstance>>> for FoundView {
     }
 }
 
-// === impl HostChangedView ===
-
-impl HostChangedView {
-    pub(crate) fn new(header: &Header, results: &[(InstanceKey, Result<InstanceUpdated, Error>)]) -> Self {
-        let instances = results.iter().map(|(key, result)| ChangeView {
-            namespace: key.namespace.to_string(),
-            service: key.service.to_string(),
-            id: key.id.to_string(),
-            changed: result.as_ref().is_ok_and(|updated| updated.changed),
-            problem: result.as_ref().err().map(ToString::to_string).unwrap_or_default(),
-            propagation: (result.as_ref().ok()).and_then(|updated| Some(updated.propagation.as_ref()?.into())),
+impl From<&ClusterResponse<HostChanged>> for HostChangedView {
+    fn from(response: &ClusterResponse<HostChanged>) -> Self {
+        let instances = response.value.instances.iter().map(|instance| ChangeView {
+            namespace: instance.key.namespace.to_string(),
+            service: instance.key.service.to_string(),
+            id: instance.key.id.to_string(),
+            changed: instance.changed == Ok(true),
+            problem: instance
+                .changed
+                .as_ref()
+                .err()
+                .map(ToString::to_string)
+                .unwrap_or_default(),
         });
         Self {
-            header: header.into(),
+            header: (&response.header).into(),
             instances: instances.collect(),
+            propagation: response.value.propagation.as_ref().map(PropagationView::from),
         }
     }
 }

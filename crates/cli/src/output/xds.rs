@@ -1,6 +1,6 @@
-//! The output of `xds clients` and `xds dismiss`.
+//! The output of `xds clients`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use quorate_client::{Header, XdsClient};
 use quorate_model::{MemberId, Revision};
@@ -49,7 +49,6 @@ struct ClientView {
     last_rejection: String,
     last_rejection_ms: Option<u64>,
     problem: String,
-    missing: bool,
 }
 
 const COLUMNS: &[Column<ClientView>] = &[
@@ -59,9 +58,7 @@ const COLUMNS: &[Column<ClientView>] = &[
     Column::new("ADDRESS", |client| cell(&client.address)),
     Column::new("PROGRAM", |client| cell(&client.user_agent)),
     Column::wide("TOKEN", |client| or_dash(&client.token_id)),
-    Column::wide("CONNECTED", |client| {
-        value_or_dash((!client.missing).then(|| duration_text(client.connected_ms)))
-    }),
+    Column::wide("CONNECTED", |client| duration_text(client.connected_ms)),
     Column::brief("SERVICES", |client| client.service_count.to_string()),
     Column::wide("SERVICES", |client| names(&client.services, client.service_count)),
     Column::wide("FORBIDDEN", ClientView::forbidden),
@@ -71,20 +68,6 @@ const COLUMNS: &[Column<ClientView>] = &[
     Column::wide("LAST REJECTION", |client| value_or_dash(client.rejection())),
     Column::wide("PROBLEM", |client| cell(&client.problem)),
 ];
-
-/// The result of `xds dismiss`.
-#[derive(Debug, Serialize)]
-pub(crate) struct XdsDismissedView {
-    pub(crate) dismissed: u32,
-}
-
-// === impl XdsDismissedView ===
-
-impl View for XdsDismissedView {
-    fn text(&self, _: Detail) -> String {
-        format!("dismissed {}", count_text(self.dismissed.into(), "missing client"))
-    }
-}
 
 // === impl XdsClientsView ===
 
@@ -99,8 +82,6 @@ impl XdsClientsView {
             .iter()
             .flat_map(|(member, list)| list.iter().flatten().map(|client| ClientView::new(*member, client)));
         let mut clients: Vec<_> = clients.collect();
-        let mut listed = BTreeSet::new();
-        clients.retain(|it| !it.missing || listed.insert((it.member_id, it.node_id.clone(), it.address.clone())));
         clients.sort_by(|one, other| one.node_id.cmp(&other.node_id));
         let without_xds = responses.iter().filter(|(_, list)| list.is_none());
         Self {
@@ -131,8 +112,7 @@ impl ClientView {
     fn new(member: MemberId, client: &XdsClient) -> Self {
         let rejection = client.last_rejection.as_ref();
         Self {
-            member_id: client.former_member.unwrap_or(member).get(),
-            missing: client.former_member.is_some(),
+            member_id: member.get(),
             node_id: client.node_id.clone(),
             node_cluster: client.node_cluster.clone(),
             user_agent: client.user_agent.clone(),

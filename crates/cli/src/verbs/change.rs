@@ -4,7 +4,8 @@ use quorate_client::{
     Client, ClusterResponse, Error, InstanceUpdated, Propagation, Reason, Registration, RegistrationState,
 };
 use quorate_model::{
-    Availability, DrainTime, FeatureLevel, InstanceId, OverrideKind, ResolvedInstance, ServiceName, traffic::Impairment,
+    Availability, DrainTime, FeatureLevel, HostChange, InstanceId, OverrideKind, ResolvedInstance, ServiceName,
+    traffic::Impairment,
 };
 
 use super::{Context, host};
@@ -151,7 +152,10 @@ pub(super) async fn deregister(context: &Context, args: &DeregisterArgs) -> Resu
     let InstanceArgs { service, id } = &args.instance;
     let client = with_condition(context, context.client_with_propagation(&args.wait), &args.condition).await?;
     let response = context
-        .send_write(&args.wait, client.deregister(service, id, args.generation))
+        .send_change(
+            (Some(service), &args.wait),
+            client.deregister(service, id, args.generation),
+        )
         .await?;
     context.print(&DeregisteredView::from(&response))?;
     require_propagated(response.value.propagation.as_ref())?;
@@ -161,21 +165,33 @@ pub(super) async fn deregister(context: &Context, args: &DeregisterArgs) -> Resu
     Err(context.no_instance(service, id))
 }
 
-/// Sets the availability. `time` limits a drain.
+/// Sets the availability. `drain` limits the time of a drain, and `force` overrules minimums.
 pub(super) async fn set_availability(
     context: &Context,
     args: &AvailabilityArgs,
-    availability: Availability,
-    time: Option<DrainTime>,
+    (availability, drain): (Availability, Option<DrainTime>),
+    force: bool,
 ) -> Result<(), Failure> {
-    if let Some(address) = &args.target.address {
-        return host::set_availability(context, (args, address), availability, time).await;
+    if let Some(address) = args.target.address.clone() {
+        let change = HostChange {
+            address,
+            namespace: context.namespace.clone(),
+            all_namespaces: args.target.all_namespaces,
+            service: args.target.service.clone(),
+            availability,
+            drain,
+            force,
+        };
+        return host::set_availability(context, change, &args.wait).await;
     }
+    let context = &context.forced(force);
     let instance = args.target.instance();
     let instance = instance.ok_or_else(|| Failure::Usage("give a service and --id, or --address".to_owned()))?;
     let client = with_condition(context, context.client_with_propagation(&args.wait), &args.condition).await?;
-    let request = write_availability(&client, &instance.service, &instance.id, availability, time);
-    let response = context.send_write(&args.wait, request).await?;
+    let request = write_availability(&client, &instance.service, &instance.id, availability, drain);
+    let response = context
+        .send_change((Some(&instance.service), &args.wait), request)
+        .await?;
     context.print(&AvailabilityView::from(&response))?;
     if availability == Availability::Enabled {
         report_if_out_of_traffic(context, &instance).await;
@@ -183,7 +199,7 @@ pub(super) async fn set_availability(
     require_propagated(response.value.propagation.as_ref())
 }
 
-pub(super) async fn write_availability(
+async fn write_availability(
     client: &Client,
     service: &ServiceName,
     id: &InstanceId,
@@ -237,30 +253,17 @@ async fn find_shortfall(context: &Context, service: &ServiceName) -> Option<Stri
         .then(|| format!("{service} is below its minimum: {available} of {minimum} instances are available"))
 }
 
-pub(super) fn is_disabled_by_override(instance: &ResolvedInstance) -> bool {
+fn is_disabled_by_override(instance: &ResolvedInstance) -> bool {
     let overrides = instance.overrides();
     overrides.contains(OverrideKind::Disable) || overrides.contains(OverrideKind::ZoneOut)
 }
 
 /// Fails if a member or a watcher has not applied a write that was to propagate.
 pub(super) fn require_propagated(propagation: Option<&Propagation>) -> Result<(), Failure> {
-    match propagation {
-        Some(propagation) if !propagation.is_complete() => {
-            let laggards = match propagation.laggard_count {
-                1 => "1 member or watcher".to_owned(),
-                count => format!("{count} members or watchers"),
-            };
-            let has_restarted = propagation.laggards.iter().any(|it| it.problem.contains("restarted"));
-            let advice = if has_restarted {
-                "; a member lags for 15s after its restart: repeat the command with --wait-timeout 20s, or 160s if \
-                 it had xDS clients"
-            } else {
-                ""
-            };
-            Err(Failure::Unavailable(format!(
-                "the write succeeded, but did not propagate to {laggards} in time; see the output for details{advice}"
-            )))
-        }
-        Some(_) | None => Ok(()),
+    if propagation.is_none_or(Propagation::is_complete) {
+        return Ok(());
     }
+    let message =
+        "the write succeeded, but some clients may still use the previous state: the output names the reasons";
+    Err(Failure::Unavailable(message.to_owned()))
 }

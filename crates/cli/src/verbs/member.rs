@@ -130,7 +130,7 @@ async fn remove(context: &Context, args: &MemberRefArgs) -> Result<(), Failure> 
     if is_silent {
         crate::output::print_message(format_args!(
             "warning: member {id} does not respond, and may not learn of its removal: stop its process, or it keeps \
-             serving its old state (if --wait keeps naming the member afterwards, see `quorate xds dismiss --help`)"
+             serving its old state"
         ));
     }
     context.print(&MemberRemovedView::from(&response))?;

@@ -48,7 +48,7 @@ async fn mirror(context: &Context, args: &MirrorRunArgs) -> Result<(), Failure> 
         origin: Origin::new(args.name.clone(), args.standby),
         namespaces: namespaces(context, args)?,
         allows_removal: args.allow_removal,
-        keeps_suspect: (args.keep_suspect).unwrap_or_else(|| args.from.as_ref().is_some_and(RemoteAddress::is_consul)),
+        keeps_suspect: args.keep_suspect.unwrap_or(false),
         log: |text| output::print_message(text),
         // The mirror continues if its output is closed.
         print: |text| drop(output::write(&mut io::stdout(), format!("{text}\n").as_bytes())),

@@ -1,6 +1,8 @@
 //! Commands for overrides and service settings.
 
-use quorate_model::AnyOverrideTarget;
+use futures::future::join_all;
+use quorate_client::{Client, ClusterResponse, OverrideCleared, OverrideSet};
+use quorate_model::{AnyOverrideTarget, Consistency};
 
 use super::{
     Context,
@@ -24,53 +26,102 @@ pub(super) async fn overrides(context: &Context, args: &OverrideArgs) -> Result<
     }
 }
 
+/// The contexts of all namespaces, or else only this one.
+async fn namespaces(context: &Context, is_all: bool) -> Result<Vec<Context>, Failure> {
+    if !is_all {
+        return Ok(vec![context.clone()]);
+    }
+    let client = context.client.with_consistency(Consistency::Linearizable);
+    let listed = context.send(client.list_namespaces()).await?.value;
+    let contexts = listed.into_iter().map(|namespace| Context {
+        client: context.client.with_namespace(namespace.name.clone()),
+        namespace: namespace.name,
+        ..context.clone()
+    });
+    Ok(contexts.collect())
+}
+
 async fn set(context: &Context, args: &OverrideSetArgs) -> Result<(), Failure> {
-    let spec = args.spec(&context.namespace)?;
-    let client = context.client_with_propagation(&args.wait);
-    let (wait, expires_after) = (&args.wait, args.expires_after()?);
-    let response = match spec {
+    let mut contexts = namespaces(context, args.all_namespaces).await?;
+    if args.all_namespaces && args.wait.propagate().is_some() {
+        // A wait fails while the zone has traffic in another namespace, so all overrides are set before.
+        let writes = contexts.iter().map(|it| write_override(it, args, it.client.clone()));
+        let results = join_all(writes).await;
+        let mut results = results.into_iter();
+        contexts.retain(|_| !matches!(results.next(), Some(Err(Failure::NotFound(_)))));
+    }
+    let writes = contexts
+        .iter()
+        .map(|it| write_override(it, args, it.client_with_propagation(&args.wait)));
+    let mut results = join_all(writes).await;
+    results.retain(|result| !args.all_namespaces || !matches!(result, Err(Failure::NotFound(_))));
+    if results.is_empty() {
+        return Err(Failure::NotFound(
+            "no namespace has an instance in this zone: check the spelling".to_owned(),
+        ));
+    }
+    for response in results.iter().flatten() {
+        context.print(&OverrideSetView::from(response))?;
+    }
+    (results.into_iter()).try_for_each(|result| require_propagated(result?.value.propagation.as_ref()))
+}
+
+async fn write_override(
+    context: &Context,
+    args: &OverrideSetArgs,
+    client: Client,
+) -> Result<ClusterResponse<OverrideSet>, Failure> {
+    let client = if args.in_advance { client.in_advance() } else { client };
+    let (change, expires_after) = ((args.service.as_ref(), &args.wait), args.expires_after()?);
+    match args.spec(&context.namespace)? {
         AnyOverride::InstanceOrZone(spec) => {
             context
-                .send_write(wait, client.set_override(spec, expires_after))
-                .await?
+                .send_change(change, client.set_override(spec, expires_after))
+                .await
         }
         AnyOverride::Version(spec) => {
             require_atomic_level(context).await?;
-            let target = spec.target();
-            governance::warn_if_absent(context, &target.service.service, Some(target.version.clone())).await;
             context
-                .send_write(wait, client.set_version_override(spec, expires_after))
-                .await?
+                .send_change(change, client.set_version_override(spec, expires_after))
+                .await
         }
-    };
-    context.print(&OverrideSetView::from(&response))?;
-    require_propagated(response.value.propagation.as_ref())
+    }
 }
 
 async fn clear(context: &Context, args: &OverrideClearArgs) -> Result<(), Failure> {
-    let target = args.target(&context.namespace)?;
-    let client = context.client_with_propagation(&args.wait);
-    let (target, response) = match target {
-        AnyOverrideTarget::InstanceOrZone(target) => (
-            target.to_string(),
-            context.send_write(&args.wait, client.clear_override(target)).await?,
-        ),
-        AnyOverrideTarget::Version(target) => {
-            require_atomic_level(context).await?;
-            (
-                target.to_string(),
-                context
-                    .send_write(&args.wait, client.clear_version_override(target))
-                    .await?,
-            )
-        }
-    };
-    context.print(&OverrideClearedView::from(&response))?;
-    require_propagated(response.value.propagation.as_ref())?;
-    if response.value.existed {
+    let contexts = namespaces(context, args.all_namespaces).await?;
+    let results = join_all(contexts.iter().map(|it| clear_override(it, args))).await;
+    let existed = results.iter().flatten().any(|response| response.value.existed);
+    for response in results
+        .iter()
+        .flatten()
+        .filter(|it| it.value.existed || !args.all_namespaces)
+    {
+        context.print(&OverrideClearedView::from(response))?;
+    }
+    (results.into_iter()).try_for_each(|result| require_propagated(result?.value.propagation.as_ref()))?;
+    if existed {
         return Ok(());
     }
-    Err(Failure::NotFound(format!("override not found: {target}")))
+    Err(Failure::NotFound(format!(
+        "override not found: {}",
+        args.target(&context.namespace)?
+    )))
+}
+
+async fn clear_override(
+    context: &Context,
+    args: &OverrideClearArgs,
+) -> Result<ClusterResponse<OverrideCleared>, Failure> {
+    let client = context.client_with_propagation(&args.wait);
+    let change = (args.service.as_ref(), &args.wait);
+    match args.target(&context.namespace)? {
+        AnyOverrideTarget::InstanceOrZone(target) => context.send_change(change, client.clear_override(target)).await,
+        AnyOverrideTarget::Version(target) => {
+            require_atomic_level(context).await?;
+            context.send_change(change, client.clear_version_override(target)).await
+        }
+    }
 }
 
 async fn list(context: &Context, args: &OverrideListArgs) -> Result<(), Failure> {

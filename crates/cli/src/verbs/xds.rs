@@ -14,9 +14,9 @@ use super::{
     run_on_this_thread,
 };
 use crate::{
-    args::{BootstrapVerb, DismissArgs, GlobalArgs, XdsArgs, XdsVerb},
+    args::{BootstrapVerb, GlobalArgs, XdsArgs, XdsVerb},
     failure::Failure,
-    output::{self, XdsClientsView, XdsDismissedView},
+    output::{self, XdsClientsView},
 };
 
 pub(super) fn run(global: GlobalArgs, args: &XdsArgs) -> Result<ExitCode, Failure> {
@@ -26,7 +26,6 @@ pub(super) fn run(global: GlobalArgs, args: &XdsArgs) -> Result<ExitCode, Failur
             BootstrapVerb::Grpc(args) => grpc::run(&global, args)?,
         },
         XdsVerb::Clients => run_on_this_thread(clients(&Context::open(global)?))?,
-        XdsVerb::Dismiss(args) => run_on_this_thread(dismiss(&Context::open(global)?, args))?,
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -50,27 +49,6 @@ async fn clients(context: &Context) -> Result<(), Failure> {
     }
     Err(Failure::Unavailable(format!(
         "the xDS clients of {} are not listed: no response",
-        member_list(&responses.missing)
-    )))
-}
-
-async fn dismiss(context: &Context, args: &DismissArgs) -> Result<(), Failure> {
-    let responses = request_all(context, |client| {
-        let (service, address) = (args.service.clone(), args.address.clone());
-        async move { if_supported(client.dismiss_xds_clients(service.as_ref(), address.as_deref()).await) }
-    })
-    .await?;
-    // Each member has copies of the clients of all members.
-    let dismissed = responses.values.into_values().flatten().max().unwrap_or(0);
-    context.print(&XdsDismissedView { dismissed })?;
-    if dismissed == 0 {
-        output::print_message("members need up to 40 s to notice a silent client: see `quorate xds clients`");
-    }
-    if responses.missing.is_empty() {
-        return Ok(());
-    }
-    Err(Failure::Unavailable(format!(
-        "no response from {}, which may still name the clients: repeat the command later",
         member_list(&responses.missing)
     )))
 }

@@ -5,21 +5,21 @@
 //! to see the outcome.
 
 use quorate_model::{
-    AnyOverrideTarget, ExpiresAfter, GuardScope, GuardTime, MinAvailable, OverrideTarget, PageRequest, ServiceKey,
-    ServiceName, SettingsPatch, VersionTarget,
+    AnyOverrideTarget, ExpiresAfter, GuardScope, GuardTime, HostChange, MinAvailable, OverrideTarget, PageRequest,
+    Propagate, ServiceKey, ServiceName, SettingsPatch, VersionTarget,
 };
 use quorate_proto::{
     cluster::{self as pb, operator_client::OperatorClient},
     request::{
-        ClearOverride, DropGuard, GetServiceSettings, ListGuards, ListOverrides, RaiseGuard, SetOverride,
-        SetServiceSettings,
+        AwaitPropagation, ClearOverride, DropGuard, GetServiceSettings, ListGuards, ListOverrides, RaiseGuard,
+        SetOverride, SetServiceSettings, WithPropagation,
     },
 };
 
 use super::Client;
 use crate::{
-    ClusterResponse, Error, GuardDropped, GuardRaised, GuardState, OverrideCleared, OverrideSet, OverrideState,
-    Overrides, Reason, ServiceConfig, ServiceConfigured, SettingsSet, SettingsState,
+    ClusterResponse, Error, GuardDropped, GuardRaised, GuardState, HostChanged, OverrideCleared, OverrideSet,
+    OverrideState, Overrides, Propagation, Reason, ServiceConfig, ServiceConfigured, SettingsSet, SettingsState,
     model::{OverrideSpec, VersionOverrideSpec},
     rpc::{RequestKind, operator_client},
 };
@@ -28,7 +28,7 @@ use crate::{
 
 impl Client {
     /// Sets an override, and replaces the one with the same target. It stays until it expires or is cleared,
-    /// independently of registrations and restarts. The instance need not exist.
+    /// independently of registrations and restarts.
     ///
     /// ```no_run
     /// # async fn example(client: quorate_client::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -49,7 +49,8 @@ impl Client {
     ///
     /// [`Error::Refused`] with `LIMIT_EXCEEDED` if there are too many overrides. [`Error::Unavailable`] with
     /// `READ_ONLY` while the cluster is short of disk space. [`Error::BelowMinimum`] if a service would fall below its
-    /// minimum, unless the client is [`forced`](Self::forced).
+    /// minimum, unless the client is [`forced`](Self::forced). [`Error::Refused`] with `NOT_FOUND` if no instance matches,
+    /// unless it is set [`in_advance`](Self::in_advance).
     pub async fn set_override(
         &self,
         spec: OverrideSpec,
@@ -82,10 +83,39 @@ impl Client {
             expires_after,
             propagate: self.propagate,
             force: self.force,
+            in_advance: self.in_advance,
         });
         let send = |channel, request| async move { operator_client(channel).set_override(request).await };
         let deadline = self.propagation_deadline();
         self.rpc.call_until(deadline, RequestKind::Write, &request, &send).await
+    }
+
+    /// Sets the availability of all instances of a host. Each is written separately, and has a result of its own.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Refused`] with `NOT_FOUND` if no instance has the address.
+    pub async fn set_host_availability(&self, write: HostChange) -> Result<ClusterResponse<HostChanged>, Error> {
+        let propagate = self.propagate;
+        let request = pb::SetHostAvailabilityRequest::from(WithPropagation { write, propagate });
+        let send = |channel, request| async move { operator_client(channel).set_host_availability(request).await };
+        let deadline = self.propagation_deadline();
+        self.rpc.call_until(deadline, RequestKind::Write, &request, &send).await
+    }
+
+    /// Waits until the current state of a service has propagated, and returns what still lags after `wait`.
+    pub async fn await_propagation(
+        &self,
+        service: &ServiceName,
+        wait: Propagate,
+    ) -> Result<ClusterResponse<Propagation>, Error> {
+        let request = pb::AwaitPropagationRequest::from(AwaitPropagation {
+            service: self.service_key(service),
+            propagate: wait,
+        });
+        let send = |channel, request| async move { operator_client(channel).await_propagation(request).await };
+        let deadline = self.with_propagation(wait).propagation_deadline();
+        self.rpc.call_until(deadline, RequestKind::Read, &request, &send).await
     }
 
     /// Clears an override. Succeeds if it is not set.

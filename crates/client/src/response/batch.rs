@@ -75,7 +75,7 @@ fn parse_written(done: parts::Done) -> Result<Written, InvalidField> {
 }
 
 /// Maps the failure of an item to an error. With an unknown reason, of a later version, the item may have taken effect.
-fn parse_failure(failed: parts::Failed) -> Error {
+pub(super) fn parse_failure(failed: parts::Failed) -> Error {
     let parts::Failed { reason, message } = failed;
     if reason == BELOW_MINIMUM.word {
         return Error::BelowMinimum { message };

@@ -141,7 +141,8 @@ fn propagation() -> pb::Propagation {
         problem: "why".into(),
     };
     pb::Propagation {
-        laggards: vec![laggard],
+        laggards: vec![laggard.clone()],
+        skipped: vec![laggard],
         laggard_count: 1,
         acknowledged_count: 5,
     }
@@ -430,8 +431,6 @@ fn xds_responses_reject_damaged_messages() {
         clients: vec![client.clone(); 3]
     });
     fuzz::<ClusterResponse<ResponsePage<Vec<XdsClient>>>, _>("ListXdsClientsResponse, XdsClient", clients);
-    let dismissed = messages!(cluster::DismissXdsClientsResponse { dismissed: 7 });
-    fuzz::<ClusterResponse<u32>, _>("DismissXdsClientsResponse", dismissed);
 }
 
 #[test]

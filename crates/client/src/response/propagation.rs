@@ -2,11 +2,13 @@
 
 use quorate_model::{MemberId, Owner, Revision, SessionId};
 use quorate_proto::{
+    cluster,
     convert::{FieldContext as _, InvalidField},
     registry::{self as pb, propagation as parts},
 };
 
 use super::parse::{parse_list, parse_optional};
+use crate::ClusterResponse;
 
 /// The propagation of a write to members and watching clients. Members and sessions that are not listed as laggards
 /// have applied the write.
@@ -18,6 +20,8 @@ pub struct Propagation {
     pub laggard_count: u32,
     /// The number of sessions that have acknowledged the write.
     pub acknowledged_count: u32,
+    /// Members and sessions that were out of reach for so long that the write no longer waited for them.
+    pub skipped: Vec<Laggard>,
 }
 
 /// A member or a watching session that has not applied a write.
@@ -25,7 +29,7 @@ pub struct Propagation {
 pub struct Laggard {
     /// The member, or the one that serves the session.
     pub member: MemberId,
-    /// The session. Absent if the member itself has not applied the write, or did not respond.
+    /// The session. Absent if the member itself is the reason.
     pub session: Option<LaggingSession>,
     /// A description of the problem.
     pub problem: String,
@@ -63,7 +67,18 @@ impl TryFrom<pb::Propagation> for Propagation {
             laggards: parse_list("laggards", message.laggards)?,
             laggard_count: message.laggard_count,
             acknowledged_count: message.acknowledged_count,
+            skipped: parse_list("skipped", message.skipped)?,
         })
+    }
+}
+
+impl TryFrom<cluster::AwaitPropagationResponse> for ClusterResponse<Propagation> {
+    type Error = InvalidField;
+
+    fn try_from(message: cluster::AwaitPropagationResponse) -> Result<Self, InvalidField> {
+        let propagation = parse_optional("propagation", message.propagation)?;
+        let missing = || InvalidField::missing("propagation", "the result of the barrier");
+        Self::new(message.header, propagation.ok_or_else(missing)?)
     }
 }
 
@@ -122,6 +137,7 @@ mod tests {
             laggards: vec![laggard_with("shop-7", 9), laggard_with("", 0)],
             laggard_count: 2,
             acknowledged_count: 5,
+            skipped: Vec::new(),
         };
         let propagation = parse(Some(message)).unwrap().unwrap();
         assert!(!propagation.is_complete());

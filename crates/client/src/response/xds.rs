@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_model::{MemberId, Revision, TokenId};
+use quorate_model::{Revision, TokenId};
 use quorate_proto::{cluster as pb, convert::InvalidField};
 
 use super::{
@@ -49,8 +49,6 @@ pub struct XdsClient {
     pub last_rejection: Option<XdsRejection>,
     /// The last part of its requests that is not served, such as an invalid name.
     pub problem: Option<String>,
-    /// The last member of a missing client. Several members may list such a client, with few of its properties.
-    pub former_member: Option<MemberId>,
 }
 
 /// The rejection of a response by an xDS client (NACK).
@@ -73,20 +71,11 @@ impl TryFrom<pb::ListXdsClientsResponse> for ClusterResponse<ResponsePage<Vec<Xd
     }
 }
 
-impl TryFrom<pb::DismissXdsClientsResponse> for ClusterResponse<u32> {
-    type Error = InvalidField;
-
-    fn try_from(message: pb::DismissXdsClientsResponse) -> Result<Self, InvalidField> {
-        Self::new(message.header, message.dismissed)
-    }
-}
-
 impl TryFrom<pb::XdsClient> for XdsClient {
     type Error = InvalidField;
 
     fn try_from(message: pb::XdsClient) -> Result<Self, InvalidField> {
         Ok(Self {
-            former_member: message.former_member_id.try_into().ok(),
             node_id: message.node_id,
             node_cluster: message.node_cluster,
             user_agent: message.user_agent,

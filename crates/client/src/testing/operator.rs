@@ -9,6 +9,8 @@ use super::MockMember;
 impl Operator for MockMember {
     unscripted! {
         cluster_pb:
+        set_host_availability SetHostAvailabilityRequest SetHostAvailabilityResponse,
+        await_propagation AwaitPropagationRequest AwaitPropagationResponse,
         set_override SetOverrideRequest SetOverrideResponse,
         clear_override ClearOverrideRequest ClearOverrideResponse,
         list_overrides ListOverridesRequest ListOverridesResponse,

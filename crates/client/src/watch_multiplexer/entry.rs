@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use quorate_model::{Revision, ServicePattern, SessionId, SubscriptionId, WatchTarget};
+use quorate_model::{Revision, SubscriptionId, WatchTarget};
 use quorate_proto::{
     registry::watch_response::Told,
     request::watch::{ResumePoint, Subscribe, WatchMessage},
@@ -29,7 +29,7 @@ pub(crate) const FIRST_MESSAGE_TIMEOUT_MIN: Duration = Duration::from_secs(7);
 pub(super) struct Entry {
     target: WatchTarget,
     loads: bool,
-    mirror: (Option<SessionId>, Option<SessionId>, Vec<ServicePattern>),
+    mirror: bool,
     queue: Arc<EventQueue>,
     resume: ResumeState,
     /// The id of its subscription on the current stream, if there is one.
@@ -97,7 +97,7 @@ impl Entry {
                 revision: position.revision,
             }),
             loads: self.loads,
-            mirror: self.mirror.clone(),
+            mirror: self.mirror,
         })
     }
 

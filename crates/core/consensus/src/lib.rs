@@ -53,8 +53,8 @@ pub use network::{
     CallingMember, Connector, Io, JoinError, JoinHandler, LastRenewal, MemberList, MemberOutcome, MemberRequest,
     MembershipHandler, MissingRecords, NodeReport, Observation, PeerRequestError, PropagationHandler, PropagationQuery,
     PropagationStatus, ProposedCommand, RenewalError, RenewalHandler, RenewalReplication, RenewalSnapshot,
-    RenewalTable, ReplicationOutcome, RosterResponse, TokenReport, decode_rosters, encode_rosters, identify,
-    identify_all, peer_routes, request_join, request_removal_status, resolve_all, starting_routes,
+    RenewalTable, ReplicationOutcome, TokenReport, identify, identify_all, peer_routes, request_join,
+    request_removal_status, resolve_all, starting_routes,
 };
 pub use network::{DnsNameRange, DnsNames, DnsQueries, DnsQuery, DnsRequest, DnsResponse, with_dns_service};
 pub use network::{ProbeHandler, ProbeOutcome, ProbeRequest, Substitutes, with_probe_service};

@@ -22,7 +22,6 @@ mod proposed_command;
 mod recall;
 mod renewals;
 mod revocable;
-mod rosters;
 mod server;
 mod slow_peers;
 mod starting;
@@ -48,7 +47,6 @@ pub(crate) use recall::{RecallReport, recall};
 pub use renewals::{
     LastRenewal, RenewalError, RenewalHandler, RenewalReplication, RenewalSnapshot, RenewalTable, ReplicationOutcome,
 };
-pub use rosters::{RosterResponse, decode_rosters, encode_rosters};
 pub use server::{JoinError, JoinHandler, peer_routes};
 pub use starting::{CallingMember, starting_routes};
 pub use timeline::{TimelineHandler, TimelineRange, with_timeline_service};

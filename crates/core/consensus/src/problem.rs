@@ -56,6 +56,8 @@ pub enum ProblemKind {
     CertificateLacksAddress,
     /// A token that is in use expires soon, or has just expired.
     TokenExpires,
+    /// A service has lost all its available instances, or has fewer than its minimum.
+    ServiceDown,
 }
 
 // === impl ProblemKind ===
@@ -86,6 +88,7 @@ impl ProblemKind {
             Self::CertificateNotLoaded => "certificate-not-loaded",
             Self::CertificateLacksAddress => "certificate-lacks-address",
             Self::TokenExpires => "token-expires",
+            Self::ServiceDown => "service-down",
         }
     }
 }

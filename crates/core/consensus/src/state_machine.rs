@@ -78,6 +78,8 @@ pub(crate) struct StateMachine {
     unpublished: Vec<AppliedChange>,
     /// The end of the pause after a long entry.
     paused_until: Option<Instant>,
+    /// Whether the last applied entry is the first one of a leader.
+    follows_election: bool,
 }
 
 /// The parts that a state machine is built from.
@@ -134,6 +136,7 @@ impl StateMachine {
             hub,
             unpublished: Vec::new(),
             paused_until: None,
+            follows_election: false,
         }
     }
 
@@ -143,6 +146,11 @@ impl StateMachine {
         if at.get() != next {
             let problem = format!("entry {at} cannot be applied: the next entry is {next}");
             return Err(io::Error::new(io::ErrorKind::InvalidData, problem));
+        }
+        let is_election = matches!(entry.payload.content, EntryPayload::Blank);
+        // Leaders that were replaced at once have not ended an outage.
+        if !std::mem::replace(&mut self.follows_election, is_election) && is_election {
+            self.wall_clock.note_election(self.state.wall_ms());
         }
         let expired_tokens = self.state.tokens_expiring_until(entry.payload.wall_ms);
         let stepped_from_ms = self.state.move_wall_time(entry.payload.wall_ms);

@@ -7,6 +7,7 @@
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 
 use quorate_model::Clock;
@@ -40,6 +41,8 @@ struct Offsets {
     is_corrected: bool,
     /// The time of the oldest entry whose late commit is not recorded yet.
     late_ms: Option<u64>,
+    /// The time of the last entry before the latest election. Absent in a new or restored cluster.
+    before_election_ms: Option<u64>,
 }
 
 impl WallClock {
@@ -76,6 +79,17 @@ impl WallClock {
         }
         offsets.applied_ms = wall_ms;
         offsets.applied = offsets.applied.max(wall_ms.map(|ms| self.offset_of(ms)));
+    }
+
+    /// Records the time of the applied state before the first entry of a leader.
+    pub(crate) fn note_election(&self, wall_ms: Option<u64>) {
+        self.lock().before_election_ms = wall_ms;
+    }
+
+    /// The time since the last entry before the latest election.
+    pub(crate) fn since_earlier_leaders(&self) -> Option<Duration> {
+        let before_ms = self.lock().before_election_ms?;
+        Some(Duration::from_millis(self.stamp().saturating_sub(before_ms)))
     }
 
     pub(crate) fn has_other_voters(&self) -> bool {

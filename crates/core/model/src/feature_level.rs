@@ -43,6 +43,9 @@ impl FeatureLevel {
     /// | 4 | instances with more tags and metadata |
     /// | 4 | prefixes of keys share no limit by a hash, and neither locks nor other prefixes block a rollback |
     /// | 4 | a healthy initial result does not apply to a probe that has failed |
+    /// | 5 | suspect instances are the last resort; lapsed instances give way in a full quota |
+    /// | 5 | a drain ends when another host takes its id; all recovered guards end at once |
+    /// | 5 | the cluster records how long its clients can keep an old state |
     pub const NEWEST: Self = Self(5);
 
     /// The level from which access can be controlled.
@@ -113,6 +116,15 @@ impl FeatureLevel {
 
     /// The level from which followers forward commands on streams.
     pub const PROPOSAL_STREAMS: Self = Self(4);
+
+    /// The level from which an automatic guard gives its instances traffic only as the last resort.
+    pub const LAST_RESORT: Self = Self(5);
+
+    /// The level from which a drain ends when another host takes its id.
+    pub const DRAIN_HOLDERS: Self = Self(5);
+
+    /// The level from which the state has the longest [bound](crate::client_bounds) of the clients of the cluster.
+    pub const CLIENT_BOUND: Self = Self(5);
 
     /// The level with this number, which may be higher than this version supports.
     pub const fn new(level: u8) -> Self {

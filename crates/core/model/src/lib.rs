@@ -17,6 +17,7 @@ mod erased;
 mod error;
 mod feature_level;
 mod guard;
+mod host_change;
 mod identity;
 mod ids;
 mod instance;
@@ -49,6 +50,7 @@ pub mod traffic;
 mod watch;
 
 pub mod claim;
+pub mod client_bounds;
 pub mod clock;
 pub mod envelope;
 pub mod keys;
@@ -80,6 +82,7 @@ pub use erased::ErasedArc;
 pub use error::InvalidValue;
 pub use feature_level::FeatureLevel;
 pub use guard::{GuardCause, GuardScope, GuardTime};
+pub use host_change::HostChange;
 pub use identity::Identity;
 pub use ids::{
     ClusterId, Epoch, Generation, Incarnation, JoinNonce, LeaseId, LogIndex, MemberId, Revision, RunId, Sequence,

@@ -125,12 +125,12 @@ pub const LOAD_MAX: u32 = 1_000_000;
 /// namespace.
 pub const SUBSCRIPTIONS_PER_STREAM_MAX: usize = 1_000;
 
-/// Maximum time that a write waits for its propagation, in milliseconds: five minutes, in which an operator can
-/// investigate.
-pub const PROPAGATE_MS_MAX: u64 = 300_000;
+/// Maximum time that a write waits for its propagation, in milliseconds: longer than all [`crate::client_bounds`].
+pub const PROPAGATE_MS_MAX: u64 = 600_000;
 
-/// Default time that a write waits for its propagation, in milliseconds.
-pub const PROPAGATE_MS_DEFAULT: u64 = 10_000;
+/// Default time that a write waits for its propagation, in milliseconds: longer than the bounds of the libraries and of
+/// clients that poll, and shorter than the 90 s that systemd gives a unit to stop.
+pub const PROPAGATE_MS_DEFAULT: u64 = 80_000;
 
 /// Minimum interval between progress markers of a subscription, in milliseconds.
 pub const PROGRESS_MS_MIN: u64 = 100;

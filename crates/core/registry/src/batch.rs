@@ -135,8 +135,8 @@ fn concerns_request(error: &Error) -> bool {
         | Error::Unauthenticated { .. }
         | Error::AccessChangeRefused { .. }
         | Error::AuditUnavailable
-        | Error::MirrorNotRecorded
         | Error::MemberNotFound { .. }
+        | Error::NoMatch { .. }
         | Error::SubscriptionInUse { .. }
         | Error::TooManySubscriptions { .. }
         | Error::OutsideTimeline { .. }

@@ -4,6 +4,7 @@ pub(crate) mod address_index;
 pub(crate) mod available;
 mod explain;
 pub(crate) mod follower;
+pub(crate) mod hosts;
 pub(crate) mod indexed_services;
 mod known_origins;
 pub(crate) mod mirrors;

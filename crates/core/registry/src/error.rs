@@ -179,9 +179,12 @@ pub enum Error {
     /// The audit cannot record the request.
     #[error("this member cannot write its audit log, nothing was done: free disk space, or use another member")]
     AuditUnavailable,
-    /// The record of a new mirror has not become durable in time.
-    #[error("this member cannot record the mirror on its disk and at another member: use another member")]
-    MirrorNotRecorded,
+    /// No instance matches the target of the request.
+    #[error("{problem}")]
+    NoMatch {
+        /// The target, and what to do.
+        problem: String,
+    },
     /// The member does not exist.
     #[error("{problem}")]
     MemberNotFound {

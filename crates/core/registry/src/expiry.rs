@@ -5,7 +5,7 @@
 //! same revision.
 //!
 //! Log time that no entry records is lost when the leader changes. While an expiration is pending, the leader therefore
-//! records its time regularly, even without other writes.
+//! records its time regularly, even without other writes. It does so with leases too, to measure an outage.
 
 use std::time::Duration;
 
@@ -22,6 +22,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// While an expiration is pending, the log time of the leader may be ahead of the recorded one by this much. A change
 /// of the leader can delay the expiration by as much. One small entry per minute costs little.
 const UNRECORDED_MAX_MS: u64 = 60_000;
+
+/// The same while there are leases: an outage appears longer by up to this time, and so does the grace after it.
+const UNRECORDED_WITH_LEASES_MAX_MS: u64 = 15_000;
 
 /// Timeout of one proposal. The next check retries it.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -50,6 +53,7 @@ fn is_due<Q: ConsensusApi>(own_id: MemberId, consensus: &Q) -> bool {
     let (now, recorded) = (consensus.log_time(), view.log_time());
     let next = view.next_due();
     next.is_some_and(|next| next <= now || recorded.plus_ms(UNRECORDED_MAX_MS) < now)
+        || (view.lease_count() > 0 && recorded.plus_ms(UNRECORDED_WITH_LEASES_MAX_MS) < now)
 }
 
 /// Records the log time, which applies due expirations, up to the limit of one log entry. Returns whether any were

@@ -57,6 +57,7 @@ pub use batch::{BatchOutcomes, Done};
 pub use catalog::{
     available::{AvailableInstances, ServiceState, ServiceVersion},
     follower::CatalogFollower,
+    hosts::{HostChanged, InstanceChanged},
     indexed_services::{ChangedService, IndexedServices},
     mirrors::OriginStatus,
     names::InstancesVersion,
@@ -84,7 +85,7 @@ pub use membership::{
     MemberVersion,
     requests::{MemberProgress, UpgradeStatus},
 };
-pub use propagation::{Laggard, LaggingSession, Propagation};
+pub use propagation::{Cache, Laggard, LaggingSession, Propagation};
 pub use quorate_consensus::{
     CallerQuery, DnsNameRange, DnsNames, DnsQueries, DnsQuery, DnsRequest, DnsResponse, Measurements, Member,
     MemberInfo, MemberList, MemberOutcome, MemberRequest, MemberRole, MissingRecords, Observation, Problem,
@@ -93,8 +94,7 @@ pub use quorate_consensus::{
 pub use quorate_state::Sender;
 pub use quorate_tls::TlsMode;
 pub use quorate_watch::{
-    Awaited, CatalogChange, ChangeBatch, Dismissal, ProxyClient, ProxySession, ProxyStatus, Waiter, WrittenScope,
-    lower_case,
+    Awaited, CatalogChange, ChangeBatch, ProxyClient, ProxySession, ProxyStatus, Waiter, WrittenScope, lower_case,
 };
 pub use quotas::{ReadableUsage, TokenCount, UsageReport};
 pub use readiness::Preparation;

@@ -4,11 +4,17 @@
 //! applied the write, and until the sessions that watch the affected services have acknowledged it. Then it returns the
 //! sessions that have not. Such a session may have resumed at another member, even if its old stream still seems to be
 //! connected. Therefore the next round queries all members for it.
+//!
+//! Whatever cannot acknowledge is waited for by time, see [`quorate_model::client_bounds`]: each member reports its
+//! disconnected sessions and the caches of its clients until their bounds are over, and a member that is silent or has
+//! restarted counts for the longest bound in the cluster.
 
 mod barrier;
+mod caches;
+mod client_bound;
+mod contacts;
 mod local_progress;
 mod progress;
-mod recent_members;
 mod requests;
 mod service;
 #[cfg(test)]
@@ -24,6 +30,7 @@ use tokio::sync::watch;
 use crate::{consensus_api::ConsensusApi, deadline::Deadline};
 
 pub(crate) use barrier::PropagationBarrier;
+pub use caches::Cache;
 pub(crate) use local_progress::LocalProgress;
 pub use quorate_watch::LaggingSession;
 pub(crate) use service::PropagationService;
@@ -50,8 +57,8 @@ pub(crate) trait PropagationPeers: Clone + Send + Sync + 'static {
     /// The id of this member.
     fn own_id(&self) -> MemberId;
 
-    /// All members, including this one.
-    fn members(&self) -> Vec<MemberId>;
+    /// All members, including this one, each with whether any member hears it.
+    fn members(&self) -> Vec<(MemberId, bool)>;
 
     /// See [`Consensus::await_propagation`].
     fn query(
@@ -72,6 +79,8 @@ pub struct Propagation {
     pub laggard_count: usize,
     /// The number of sessions that have acknowledged the write.
     pub acknowledged: usize,
+    /// The members and sessions that were out of reach for longer than their bounds. A long list is truncated.
+    pub skipped: Vec<Laggard>,
 }
 
 /// A member or a session that has not applied the write.
@@ -112,8 +121,12 @@ impl PropagationPeers for Consensus {
         self.identity().member_id
     }
 
-    fn members(&self) -> Vec<MemberId> {
-        self.status().members.iter().map(|member| member.id).collect()
+    fn members(&self) -> Vec<(MemberId, bool)> {
+        self.status()
+            .members
+            .iter()
+            .map(|it| (it.id, self.hears(it.id)))
+            .collect()
     }
 
     async fn query(

@@ -27,7 +27,8 @@ use crate::{
     read::Reader,
     readiness::{Preparation, Readiness},
     route::Route,
-    watches::{LoadTopics, TopicShares},
+    status::services::DownServices,
+    watches::{CutOff, LoadTopics, TopicShares},
 };
 
 /// The maximum time that is reserved for the response: enough for any distance on earth.
@@ -120,6 +121,7 @@ pub(crate) struct Shared {
     pub(crate) token_uses: Arc<TokenUses>,
     /// The callers that have reached their share of a limit.
     pub(crate) limit_reports: Arc<LimitReports>,
+    pub(crate) cut_off: Arc<CutOff>,
     pub(crate) watch_streams: Arc<Shares>,
     pub(crate) watch_topics: TopicShares,
     pub(crate) renewals: Arc<Shares>,
@@ -131,6 +133,7 @@ pub(crate) struct Shared {
     /// For reverse lookups.
     pub(crate) addresses: AddressIndex,
     pub(crate) lookups: Lookups,
+    pub(crate) down_services: DownServices,
     pub(crate) caller_lists: CallerListPermits,
     pub(crate) timeline_scans: Arc<crate::FairQueue>,
     pub(crate) timeline: Option<Store>,
@@ -174,9 +177,11 @@ impl Registry {
         let new_limit = |limit, max| Arc::new(Shares::new(limit, max, Arc::clone(&limit_reports)));
         let shared = ErasedArc::new(Shared {
             propagation: start_propagation(&consensus, &clock, limits, &tasks),
+            cut_off: CutOff::start(reader.clone(), &tasks),
             confirmations: prober::start(prober_parts, &tasks),
             lookups: Lookups::new(Arc::clone(&clock)),
             caller_lists: CallerListPermits::default(),
+            down_services: DownServices::default(),
             timeline_scans: Arc::new(crate::FairQueue::with_reserve(crate::timeline::SCANS_MAX)),
             timeline: crate::timeline::start(parts.timeline, &consensus, &tasks),
             watch_streams: new_limit(CallerLimit::WatchStreams, consensus.hub().sessions_max()),
@@ -212,6 +217,7 @@ impl Registry {
         });
         let registry = Self { shared };
         registry.start_access_policy();
+        registry.start_recording_client_bound();
         registry
     }
 

@@ -3,4 +3,5 @@
 pub(crate) mod disk;
 pub(crate) mod problems;
 pub(crate) mod security;
+pub(crate) mod services;
 pub(crate) mod zones;

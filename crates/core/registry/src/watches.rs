@@ -2,6 +2,7 @@
 
 mod access;
 mod catch_up;
+mod cut_off;
 mod keys;
 mod loads;
 mod pending;
@@ -11,7 +12,7 @@ mod tests;
 mod topic_shares;
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     fmt,
     sync::Arc,
     time::Duration,
@@ -19,25 +20,20 @@ use std::{
 
 use quorate_consensus::Consensus;
 use quorate_model::{
-    Clock, ClusterAction, Epoch, Permission, ResetReason, ResumePoint, Revision, ServicePattern, SessionId,
-    SubscriptionId, VisibleTarget, WatchScope, WatchTarget,
+    Clock, Epoch, ResetReason, ResumePoint, Revision, SubscriptionId, VisibleTarget, WatchTarget, client_bounds,
 };
 use quorate_watch::{
-    AckBeyondSent, Batch, Delivery, Hub, Mirror, MirrorSubscription, SessionUpdate, SnapshotRequest, StateSnapshot,
-    SubscribeError, WatchSession,
+    AckBeyondSent, Batch, Delivery, Hub, SessionUpdate, SnapshotRequest, StateSnapshot, SubscribeError, WatchSession,
 };
-use ring::digest::{SHA256, digest};
-use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, timeout_at};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
-use crate::{
-    CallerKey, CallerRegistry, Error, Share, Watching, access::Grants, catalog::selection::watched_instances,
-    read::Reader,
-};
+use crate::{CallerRegistry, Error, Share, Watching, catalog::selection::watched_instances, read::Reader};
 use access::WatchAccess;
 use catch_up::{CatchUp, FreshnessMark};
 use loads::LoadSubscriptions;
 use pending::{CompletedOperation, PendingOperations};
 
+pub(crate) use cut_off::CutOff;
 pub use keys::{KeyWatch, KeyWatchUpdate};
 pub(crate) use loads::LoadTopics;
 pub use loads::{LoadChange, LoadChanges};
@@ -49,9 +45,6 @@ const STATE_RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// The retry delay when there are too many topics: clients connect and disconnect slowly.
 const TOPIC_RETRY_AFTER: Duration = Duration::from_secs(10);
-
-/// How long a new mirror waits for its record: several readings of the roster by the other members.
-const RECORD_TIME: Duration = Duration::from_secs(5);
 
 /// The progress timers of all streams expire on a common grid with this many steps in an interval. A burst of markers
 /// costs far less than a wake-up for each stream, and one that is this small hardly delays changes.
@@ -101,11 +94,8 @@ pub struct WatchStream {
     access: WatchAccess,
     /// Keeps the client among the present callers of each subscription, and retains the share of its topic.
     watching: BTreeMap<SubscriptionId, (Option<Watching>, Arc<Share>)>,
-    /// Each with whether it began with the whole state. A mirror that resumes has not compared its copies with the
-    /// services that it may read now.
-    mirrors: BTreeMap<SubscriptionId, (MirrorSubscription, bool)>,
-    /// Until when the stream waits for the records of its mirrors. Meanwhile, it has no updates.
-    record_deadline: Option<Instant>,
+    /// The subscriptions of mirrors.
+    mirrors: BTreeSet<SubscriptionId>,
     /// Subscriptions that have ended because the watcher lost permissions.
     narrowed: VecDeque<(SubscriptionId, Error)>,
     /// Whether the client sends no more requests, but still receives updates.
@@ -152,8 +142,7 @@ impl WatchStream {
             catch_up,
             access: WatchAccess::new(caller),
             watching: BTreeMap::new(),
-            mirrors: BTreeMap::new(),
-            record_deadline: None,
+            mirrors: BTreeSet::new(),
             narrowed: VecDeque::new(),
             is_one_way: false,
             _share: share,
@@ -176,15 +165,14 @@ impl WatchStream {
     }
 
     /// Subscribes: resumes at `from`, or starts with a snapshot. The subscription only contains services that the
-    /// caller may read. It contains the loads of the instances if `with_loads` is set. `mirror` has the current and the
-    /// former id of a mirror, and the patterns of an export.
+    /// caller may read. It contains the loads of the instances if `with_loads` is set.
     pub async fn subscribe(
         &mut self,
         id: SubscriptionId,
         watched: WatchTarget,
         from: Option<ResumePoint>,
         with_loads: bool,
-        mirror: (Option<SessionId>, Option<SessionId>, Vec<ServicePattern>),
+        is_mirror: bool,
     ) -> Result<(), Error> {
         let readable = self.access.authorize(&watched.scope).await?;
         let watched = VisibleTarget::new(watched, &readable);
@@ -197,12 +185,13 @@ impl WatchStream {
             what: reached.to_string(),
             retry_after: TOPIC_RETRY_AFTER,
         })?;
-        let mirror = self.open_mirror(&watched, mirror)?;
         self.start_subscription(id, watched, from)?;
-        if mirror.is_some() {
-            self.record_deadline = Some(Instant::now() + RECORD_TIME);
+        if is_mirror {
+            self.session.mark_as_mirror();
+            self.mirrors.insert(id);
+            let local = self.access.caller().shared.propagation.local();
+            local.client_bound().add(client_bounds::MIRROR);
         }
-        self.mirrors.extend(mirror.map(|mirror| (id, (mirror, from.is_none()))));
         let client = self.session.watcher().client.as_ref();
         let watching = self.access.caller().count_watch(scope, version.as_ref(), client);
         self.watching.insert(id, (watching, topic));
@@ -210,45 +199,6 @@ impl WatchStream {
             self.loads.add(id, watched);
         }
         Ok(())
-    }
-
-    fn open_mirror(
-        &self,
-        watched: &VisibleTarget,
-        (id, former, exports): (Option<SessionId>, Option<SessionId>, Vec<ServicePattern>),
-    ) -> Result<Option<MirrorSubscription>, Error> {
-        let (namespace, is_export) = (watched.scope.namespace(), !exports.is_empty());
-        let Some(id) = id
-            .or(former)
-            .filter(|_| is_export || matches!(watched.scope, WatchScope::Namespace(_)))
-        else {
-            return Ok(None);
-        };
-        // The record fails only the waits for readable services, as a missing xDS client with the same token would.
-        if !watched.readable.reaches(namespace) {
-            return Ok(None);
-        }
-        let grants = self.access.caller().grants(&self.consensus.view());
-        let former = former.map(|former| bound_mirror_id(former, &grants));
-        let mirror = Mirror {
-            id: bound_mirror_id(id, &grants),
-            namespace: namespace.clone(),
-            readable: if is_export {
-                watched.readable.among(&exports)
-            } else {
-                watched.readable.within(&watched.scope)
-            },
-            is_export,
-            token: match self.access.caller().caller_key() {
-                CallerKey::Token(token) => Some(token),
-                CallerKey::Administrator | CallerKey::Address(_) | CallerKey::Unknown => None,
-            },
-        };
-        let opened = MirrorSubscription::open(&self.hub, &self.session, mirror, former);
-        opened.map(Some).map_err(|limit| Error::Overloaded {
-            what: format!("{limit} mirrored namespaces of this token (`quorate xds dismiss` removes stopped mirrors)"),
-            retry_after: TOPIC_RETRY_AFTER,
-        })
     }
 
     fn start_subscription(
@@ -301,18 +251,19 @@ impl WatchStream {
         self.load_update.take_if(|(other, _)| *other == id);
         self.loads.remove(id);
         self.watching.remove(&id);
-        self.mirrors.remove(&id);
-        // No short circuit: both have to be called.
-        self.pending.remove(id) | self.session.unsubscribe(id)
+        let existed = self.is_subscribed(id);
+        if self.mirrors.remove(&id) {
+            // Its copies stay, so writes keep waiting for it.
+            self.session.refuse(id);
+        }
+        self.pending.remove(id);
+        self.session.unsubscribe(id);
+        existed
     }
 
     /// Records that the client has applied all changes up to a revision.
     pub fn acknowledge(&self, id: SubscriptionId, revision: Revision) -> Result<(), AckBeyondSent> {
-        self.session.acknowledge(id, revision)?;
-        if let Some((mirror, true)) = self.mirrors.get(&id) {
-            mirror.acknowledge();
-        }
-        Ok(())
+        self.session.acknowledge(id, revision)
     }
 
     /// Requests a progress marker that covers everything that was acknowledged before this call.
@@ -324,17 +275,6 @@ impl WatchStream {
 
     /// Waits for the next update. Cancel-safe.
     pub async fn next(&mut self) -> WatchUpdate {
-        if let Some(deadline) = self.record_deadline {
-            for (&id, (mirror, _)) in &self.mirrors {
-                if Box::pin(timeout_at(deadline, mirror.wait_until_recorded()))
-                    .await
-                    .is_err()
-                {
-                    return self.refuse(id, Error::MirrorNotRecorded);
-                }
-            }
-            self.record_deadline = None;
-        }
         loop {
             // Checked before each update, so that none follows a revocation that this member has applied.
             if self.access.may_have_narrowed()
@@ -513,17 +453,4 @@ fn subscribe_error(error: SubscribeError, id: SubscriptionId) -> Error {
         },
         SubscribeError::Ahead => Error::stopping(),
     }
-}
-
-/// Any reader can compute the id of a mirror, and could acknowledge or withdraw with it. So callers without `cluster-read`
-/// share ids only with the tokens of the same roles.
-fn bound_mirror_id(id: SessionId, grants: &Grants) -> SessionId {
-    let Grants::Roles(roles) = grants else { return id };
-    if grants.allows(&Permission::Cluster(ClusterAction::Read).into()) {
-        return id;
-    }
-    let names: Vec<&str> = roles.iter().map(|role| role.name().as_str()).collect();
-    let hash = digest(&SHA256, format!("{} {}", id.get(), names.join(" ")).as_bytes());
-    let start = hash.as_ref().first_chunk::<8>().expect("SHA-256 has 32 bytes");
-    SessionId::try_from(u64::from_le_bytes(*start) | 1).expect("it is not 0")
 }

@@ -44,7 +44,9 @@ mod write_copies;
 
 use std::sync::Arc;
 
-use quorate_model::{FeatureLevel, Generation, Instance, InstanceKey, InstanceParts, Leadership, LeaseId, Revision};
+use quorate_model::{
+    FeatureLevel, Generation, Instance, InstanceKey, InstanceParts, Leadership, LeaseId, Revision, ServiceKey,
+};
 
 use crate::{Command, Event, Mutation, MutationOutcome, Outcome, Rejection, Sender, State};
 
@@ -69,6 +71,7 @@ pub(crate) fn dispatch(
 ) -> Applied {
     check(state, command, sender)?;
     let leads = |by: &Leadership| *by == leadership;
+    let lapse = |state, leases, guarding| Ok(lapse_leases::apply(state, leases, leadership, guarding));
     match command {
         Command::Bootstrap {
             cluster_id,
@@ -110,7 +113,10 @@ pub(crate) fn dispatch(
         } => set_service_settings::apply(state, service, (patch, *min_available), *reset),
         Command::ClaimMember { id, reserved, nonce } => claim_member::apply(state, *id, *reserved, *nonce),
         // Findings of another leader have no effect.
-        Command::LapseLeases { by, leases } => Ok(lapse_leases::apply(state, if_current(*by, leadership, leases), *by)),
+        Command::LapseLeases { by, leases } => lapse(state, if_current(*by, leadership, leases), Guarding::Guarded),
+        Command::LapseRestoredLeases { by, leases } => {
+            lapse(state, if_current(*by, leadership, leases), Guarding::Unguarded)
+        }
         Command::ReviveLeases { by, leases } => Ok(revive_leases::apply(state, if_current(*by, leadership, leases))),
         Command::FailDeniedChecks(id, lapse) => Ok(fail_denied_checks::apply(state, *id, *lapse)),
         Command::RecordUse(used) => Ok(record_use::apply(state, used)),
@@ -168,8 +174,8 @@ fn if_current(by: Leadership, leadership: Leadership, leases: &[(LeaseId, Revisi
 
 fn mutate_alone(state: &mut State, mutation: &Mutation) -> Applied {
     minimum_rules::AvailableCounts::default().check(state, mutation, &[])?;
-    let (mutated, event) = quota_rules::mutate(state, mutation)?;
-    let mut events: Vec<Event> = event.into_iter().collect();
+    let mut events = Vec::new();
+    let mutated = quota_rules::mutate(state, mutation, &mut events)?;
     guard_rules::drop_recovered(state, &mut events);
     Ok((Outcome::Mutated(mutated), events))
 }
@@ -231,6 +237,16 @@ fn check_generation(instance: &Instance, generation: Option<Generation>) -> Resu
         Some(requested) if requested != current => Err(Rejection::StaleGeneration { current }),
         Some(_) | None => Ok(()),
     }
+}
+
+/// An event without a change, for a service whose failover has changed: watchers and scales follow each service that has
+/// an event.
+fn failover_event(state: &State, service: &ServiceKey) -> Option<Event> {
+    let first = state.catalog().service(service)?.instances().next()?;
+    Some(Event::Put {
+        instance: Arc::clone(first),
+        previous: Some(Arc::clone(first)),
+    })
 }
 
 /// Replaces `current` with a changed copy.

@@ -24,7 +24,7 @@ pub fn explain(effective_states: &EffectiveStates, filter: &Filter, instance: &A
             let mut cause = excluded(Mismatch::Liveness, filter, instance);
             cause
                 .explanation
-                .push_str(", and standby copies replace the instances that a guard would keep");
+                .push_str(", and enough live instances serve the service, so a guard only keeps it from expiring");
             Some(cause)
         }
         Some(Mismatch::Availability) => Some(unavailable(effective_states, filter, &resolved)),

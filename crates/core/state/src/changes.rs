@@ -124,7 +124,7 @@ impl State {
 }
 
 /// Computes what changed between two states. Needs `before` only if overrides, guards or scales have changed, or if
-/// there are standby copies or confined guards.
+/// there are standby copies or guards.
 fn changes(before: Option<&State>, after: &State, events: &[Event]) -> Changes {
     if events.len() <= INSTANCE_CHANGES_MAX {
         return listed_changes(before, after, events);
@@ -143,8 +143,8 @@ fn listed_changes(before: Option<&State>, after: &State, events: &[Event]) -> Ch
     let is_of_instance = |event: &Event| event.instance_key().is_some();
     match before {
         Some(before)
-            if before.has_fallbacks()
-                || after.has_fallbacks()
+            if before.has_failovers()
+                || after.has_failovers()
                 || before.guards().has_confined()
                 || before.scales() != after.scales()
                 || !events.iter().all(is_of_instance) =>
@@ -301,7 +301,7 @@ impl<'a> AffectedInstances<'a> {
     /// has an affected instance already.
     fn add_failovers(&mut self) {
         let (before, after) = (self.before, self.after);
-        if !before.has_fallbacks() && !after.has_fallbacks() {
+        if !before.has_failovers() && !after.has_failovers() {
             return;
         }
         let mut services: Vec<ServiceKey> = self.keys.iter().map(InstanceKey::service_key).collect();

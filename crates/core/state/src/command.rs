@@ -225,10 +225,18 @@ pub enum Command {
     FailDeniedChecks(LeaseId, Option<Revision>),
     /// Creates, replaces and removes copies of an origin. The outcome has an item for each change.
     WriteCopies(Box<CopyWrite>),
-    /// Records the clients that a restored cluster has to wait for, or a late commit.
+    /// Records a kind of client that writes have to wait for, or a late commit.
     RecordUse(crate::RecordedUse),
     /// Ends as many leases of a token as fit into one entry.
     EndLeases(crate::EndLeases),
+    /// Like `LapseLeases`, for leases that were not renewed since a restore. No guard counts or keeps their instances,
+    /// which may have ended long before it.
+    LapseRestoredLeases {
+        /// The leadership that found it.
+        by: Leadership,
+        /// The leases, each with the revision at which it was last granted or revived.
+        leases: Vec<(LeaseId, Revision)>,
+    },
 }
 
 /// Result of one check, run by a member.

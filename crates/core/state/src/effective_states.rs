@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_model::{EffectiveState, Instance, Liveness, LogTime, MinAvailable, Override, traffic::Scale};
+use quorate_model::{EffectiveState, FeatureLevel, GuardCause, Instance, Liveness, LogTime, Override, traffic::Scale};
 
 use crate::{Guard, Service, guards::ServiceGuards, overrides::ServiceOverrides};
 
@@ -14,8 +14,10 @@ pub struct EffectiveStates {
     guards: ServiceGuards,
     /// Absent if the service has no standby copies.
     tier: Option<Tier>,
-    /// Whether the service has demoted copies, and enough live instances without them.
+    /// Whether the service has its minimum of live instances, and so needs no demoted copies.
     omits_demoted: bool,
+    /// The same for the instances of automatic guards.
+    omits_guarded: bool,
     scale: Scale,
     now: LogTime,
 }
@@ -39,15 +41,21 @@ impl EffectiveStates {
             guards,
             tier: None,
             omits_demoted: false,
+            omits_guarded: false,
             scale,
             now,
         }
     }
 
     /// Decides which instances serve `service`. Without overrides, that needs no scan while a local instance is live.
-    pub(crate) fn with_failover(mut self, service: &Service, minimum: MinAvailable) -> Self {
+    /// Suspect instances are the last resort: they serve only while fewer than `minimum` instances are live, or none.
+    pub(crate) fn with_failover(mut self, service: &Service, minimum: usize, level: FeatureLevel) -> Self {
         self.tier = service.has_standby().then(|| self.best_tier(service));
-        self.omits_demoted = service.has_demoted() && self.has_live(service, usize::from(minimum.get()).max(1));
+        let is_guarded = level >= FeatureLevel::LAST_RESORT && !self.guards.is_empty();
+        if (is_guarded || service.has_demoted()) && self.has_live(service, minimum.max(1)) {
+            self.omits_demoted = service.has_demoted();
+            self.omits_guarded = is_guarded;
+        }
         self
     }
 
@@ -89,9 +97,9 @@ impl EffectiveStates {
         best
     }
 
-    /// The instances that serve the service if it has standby copies, and whether it omits demoted copies.
-    pub(crate) fn failover(&self) -> (Option<Tier>, bool) {
-        (self.tier, self.omits_demoted)
+    /// The instances that serve the service if it has standby copies, and which suspect instances it omits.
+    pub(crate) fn failover(&self) -> (Option<Tier>, bool, bool) {
+        (self.tier, self.omits_demoted, self.omits_guarded)
     }
 
     /// Whether both give every instance the same effective state, apart from the remaining time of drains.
@@ -126,7 +134,8 @@ impl EffectiveStates {
     fn without_failover(&self, instance: &Instance) -> EffectiveState {
         let mut state = self.overrides.effective_state(instance).scaled(self.scale, instance);
         state.drain_remaining_ms = instance.drains_until().map(|at| at.ms_since(self.now));
-        if self.guards.covering(instance).is_some() {
+        let guard = self.guards.covering(instance);
+        if guard.is_some_and(|guard| guard.cause == GuardCause::Operator || !self.omits_guarded) {
             state.liveness = Liveness::Suspect;
         }
         state
@@ -142,7 +151,7 @@ impl EffectiveStates {
     }
 
     /// The guard that covers the lapse of an instance of the service, if there is one. It keeps the instance suspect,
-    /// unless standby copies serve the service.
+    /// unless other instances serve the service.
     pub fn covering_guard(&self, instance: &Instance) -> Option<Guard> {
         self.guards.covering(instance)
     }

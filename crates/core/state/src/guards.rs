@@ -515,7 +515,7 @@ impl ServiceGuards {
         self.wide.is_empty() && self.zones.is_none()
     }
 
-    /// The guard that keeps an instance of the service suspect, if there is one.
+    /// The guard that covers the lapse of an instance of the service, if there is one. An operator's guard comes first.
     pub(crate) fn covering(&self, instance: &Instance) -> Option<Guard> {
         let (lapse, zone) = (instance.lapse()?, instance.spec().locality().zone.as_ref());
         let of_zone = zone.and_then(|zone| Some((GuardScope::Zone(zone.clone()), *self.zones.as_ref()?.get(zone)?)));
@@ -525,7 +525,8 @@ impl ServiceGuards {
                 tokens.confined.get(scope).is_none_or(|it| it.covers(lapse, team))
             })
         };
-        let mut guards = self.wide.iter().chain(&of_zone);
-        guards.find_map(|(scope, guard)| (guard.covers(lapse) && applies(scope)).then_some(*guard))
+        let guards = self.wide.iter().chain(&of_zone);
+        let covering = guards.filter_map(|(scope, guard)| (guard.covers(lapse) && applies(scope)).then_some(*guard));
+        covering.min_by_key(|guard| guard.cause != GuardCause::Operator)
     }
 }

@@ -104,6 +104,8 @@ pub struct State {
     check_deadlines: CheckDeadlines,
     /// The instances with ids of the form `NODE:ID`, by the revision of their creation, for conditions on sets.
     created: OrdSet<(Revision, InstanceKey)>,
+    /// The lapsed instances apart from copies, which give way in a full quota.
+    lapsed: OrdSet<InstanceKey>,
     origins: Origins,
     claims: claims::Claims,
     traffic: TrafficIndex,
@@ -118,6 +120,9 @@ pub struct State {
     /// Number of instances with a check that members run.
     probed_count: usize,
     feature_level: FeatureLevel,
+    /// See [`State::client_bound`]; 0 until it is recorded.
+    client_bound_s: u32,
+    /// This and the mirrors are the records of feature level 4 about clients.
     uses_xds: bool,
     mirrors: OrdSet<quorate_model::RecordedMirror>,
     access: Access,

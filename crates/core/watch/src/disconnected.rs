@@ -8,12 +8,15 @@ use std::{
     time::Duration,
 };
 
-use quorate_model::{MemberId, Owner, ReadableServices, Revision, SessionId, limits::SUBSCRIPTIONS_PER_STREAM_MAX};
+use quorate_model::{Owner, ReadableServices, Revision, SessionId, limits::SUBSCRIPTIONS_PER_STREAM_MAX};
 
 use crate::session::Watcher;
 
 /// The scopes that are remembered without their sessions. Each check of a barrier reads all of them.
 const UNRECORDED_SCOPES_MAX: usize = 20_000;
+
+/// The scopes of all recorded sessions: about 100 MiB.
+const RECORDED_SCOPES_MAX: usize = 1_000_000;
 
 /// The interval at which expired ones are removed.
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(1);
@@ -31,6 +34,8 @@ pub struct AckStatus {
     pub may_be_incomplete: bool,
     /// The time until xDS clients that have acknowledged it have also applied it.
     pub applied_in: Duration,
+    /// The time since this member restarted, and so lost all records. Absent in its first process.
+    pub restarted_ago: Option<Duration>,
 }
 
 /// A session that has not acknowledged a revision.
@@ -44,18 +49,10 @@ pub struct LaggingSession {
     pub address: String,
     /// The last revision that it has acknowledged.
     pub acknowledged: Revision,
-    /// Whether its stream is still open.
-    pub connected: bool,
+    /// How long barriers still wait for a disconnected session. Absent while its stream is open.
+    pub remaining: Option<Duration>,
     /// The message with which an xDS client has rejected a response.
     pub rejection: Option<String>,
-    /// The member at which a missing xDS client was last seen. Without a session, it has any number of unknown clients.
-    pub former_member: Option<MemberId>,
-    /// Whether this is the record of a [mirror](crate::Mirror), whose id is the session.
-    pub is_mirror: bool,
-    /// The token of that mirror.
-    pub mirror_token: Option<quorate_model::TokenId>,
-    /// Whether this member has missed the xDS client or mirror for over a minute.
-    pub is_long_missing: bool,
 }
 
 /// The subscriptions of a disconnected session, or those that an open session was refused.
@@ -64,8 +61,8 @@ pub(crate) struct DisconnectedSession<S> {
     pub(crate) watcher: Watcher,
     /// The scopes, each with the last revision that the client had acknowledged.
     pub(crate) watched: Vec<(S, Revision)>,
-    /// When it disconnected, or when its last subscription was refused, on the clock of the member.
-    pub(crate) at: Duration,
+    /// When barriers stop waiting for it, on the clock of the member.
+    pub(crate) until: Duration,
 }
 
 /// Sessions that disconnected recently. `S` is a scope, and `R` is everything that a watcher may read.
@@ -75,7 +72,8 @@ pub(crate) struct DisconnectedSessions<S, R = ReadableServices> {
     sessions: VecDeque<(DisconnectedSession<S>, Arc<R>)>,
     /// Refused subscriptions of open sessions, by session number: their clients may still use the state that they have.
     refused: BTreeMap<u64, DisconnectedSession<S>>,
-    retention: Duration,
+    /// The number of scopes in `sessions`.
+    recorded_scopes: usize,
     /// The maximum number of recorded sessions: as many as may be open.
     sessions_max: usize,
     /// Until then, other sessions may have disconnected recently without being recorded here.
@@ -127,7 +125,7 @@ impl AckStatus {
             if has_acknowledged {
                 status.acknowledged += 1;
             } else {
-                status.lagging.push(LaggingSession::of(watcher, acknowledged, true));
+                status.lagging.push(LaggingSession::of(watcher, acknowledged, None));
             }
         }
         for session in absent.refused {
@@ -165,11 +163,11 @@ impl AckStatus {
 // === impl DisconnectedSessions ===
 
 impl<S: Eq + Hash, R: Eq + Hash> DisconnectedSessions<S, R> {
-    pub(crate) fn new(retention: Duration, sessions_max: usize) -> Self {
+    pub(crate) fn new(sessions_max: usize) -> Self {
         Self {
             sessions: VecDeque::new(),
             refused: BTreeMap::new(),
-            retention,
+            recorded_scopes: 0,
             sessions_max,
             incomplete_until: None,
             groups: HashMap::new(),
@@ -178,17 +176,17 @@ impl<S: Eq + Hash, R: Eq + Hash> DisconnectedSessions<S, R> {
         }
     }
 
-    /// Records that sessions may have disconnected until now without being recorded.
-    pub(crate) fn mark_incomplete(&mut self, now: Duration) {
-        self.incomplete_until = Some(now + self.retention);
+    /// Records that barriers have to wait until this time for sessions that are not recorded.
+    pub(crate) fn mark_incomplete(&mut self, until: Duration) {
+        self.incomplete_until = Some(until);
     }
 
-    /// The same for a session that watched `scope` until `at`.
-    fn mark_unrecorded(&mut self, group: &Arc<R>, scope: S, at: Duration) {
+    /// The same for a session that watched `scope`.
+    fn mark_unrecorded(&mut self, group: &Arc<R>, scope: S, until: Duration) {
         if let Some(unrecorded) = self.groups.get_mut(group) {
             self.unrecorded_scopes += usize::from(!unrecorded.scopes.contains_key(&scope));
-            let until = unrecorded.scopes.entry(scope).or_default();
-            *until = (at + self.retention).max(*until);
+            let latest = unrecorded.scopes.entry(scope).or_default();
+            *latest = until.max(*latest);
         }
         if self.unrecorded_scopes > UNRECORDED_SCOPES_MAX
             && let Some(largest) = self.groups.values_mut().max_by_key(|it| it.scopes.len())
@@ -208,18 +206,21 @@ impl<S: Eq + Hash, R: Eq + Hash> DisconnectedSessions<S, R> {
         group
     }
 
-    pub(crate) fn add(&mut self, session: DisconnectedSession<S>, readable: R) {
-        self.drop_expired(session.at);
+    pub(crate) fn add(&mut self, session: DisconnectedSession<S>, readable: R, now: Duration) {
+        self.drop_expired(now);
         let group = self.group_of(readable);
+        self.recorded_scopes += session.watched.len();
         self.sessions.push_back((session, group));
-        let average = self.sessions.len().div_ceil(self.groups.len());
-        // The map has one more reference.
-        if self.sessions.len() > self.sessions_max
-            && let Some(index) = self.sessions.iter().position(|(_, it)| Arc::strong_count(it) > average)
-            && let Some((oldest, group)) = self.sessions.remove(index)
-        {
+        while self.sessions.len() > self.sessions_max || self.recorded_scopes > RECORDED_SCOPES_MAX {
+            let average = self.sessions.len().div_ceil(self.groups.len());
+            // The map has one more reference.
+            let index = self.sessions.iter().position(|(_, it)| Arc::strong_count(it) > average);
+            let Some((oldest, group)) = index.and_then(|index| self.sessions.remove(index)) else {
+                return;
+            };
+            self.recorded_scopes -= oldest.watched.len();
             for (scope, _) in oldest.watched {
-                self.mark_unrecorded(&group, scope, oldest.at);
+                self.mark_unrecorded(&group, scope, oldest.until);
             }
         }
     }
@@ -230,22 +231,22 @@ impl<S: Eq + Hash, R: Eq + Hash> DisconnectedSessions<S, R> {
         session_number: u64,
         (watcher, readable): (&Watcher, R),
         subscription: (S, Revision),
-        now: Duration,
+        (now, until): (Duration, Duration),
     ) {
         let before = self.take_refused(session_number, now);
         let mut refused = before.unwrap_or_else(|| DisconnectedSession {
             watcher: watcher.clone(),
             watched: Vec::new(),
-            at: now,
+            until,
         });
         if refused.watched.len() < SUBSCRIPTIONS_PER_STREAM_MAX {
             refused.watched.push(subscription);
         } else {
             self.drop_expired(now);
             let group = self.group_of(readable);
-            self.mark_unrecorded(&group, subscription.0, now);
+            self.mark_unrecorded(&group, subscription.0, until);
         }
-        refused.at = now;
+        refused.until = until;
         self.refused.insert(session_number, refused);
     }
 
@@ -262,7 +263,7 @@ impl<S: Eq + Hash, R: Eq + Hash> DisconnectedSessions<S, R> {
     /// Removes and returns the recently refused subscriptions of a session.
     pub(crate) fn take_refused(&mut self, session_number: u64, now: Duration) -> Option<DisconnectedSession<S>> {
         let refused = self.refused.remove(&session_number)?;
-        (!refused.is_expired(now, self.retention)).then_some(refused)
+        (now <= refused.until).then_some(refused)
     }
 
     /// Returns the recorded sessions with an affected scope that had not acknowledged the revision.
@@ -274,11 +275,10 @@ impl<S: Eq + Hash, R: Eq + Hash> DisconnectedSessions<S, R> {
         now: Duration,
     ) -> Absent {
         self.drop_expired(now);
-        let lagging = |session: &DisconnectedSession<S>| session.lagging(&is_affected, revision);
-        let refused = self.refused.values().filter(|it| !it.is_expired(now, self.retention));
+        let lagging = |session: &DisconnectedSession<S>| session.lagging(&is_affected, revision, now);
         Absent {
             disconnected: self.sessions.iter().filter_map(|(it, _)| lagging(it)).collect(),
-            refused: refused.filter_map(lagging).collect(),
+            refused: self.refused.values().filter_map(lagging).collect(),
             may_be_incomplete: self.incomplete_until.is_some_and(|until| now <= until)
                 || self.groups.iter().any(|(readable, unrecorded)| {
                     (unrecorded.all.is_some_and(|until| now <= until) && may_read(readable.as_ref()))
@@ -290,15 +290,13 @@ impl<S: Eq + Hash, R: Eq + Hash> DisconnectedSessions<S, R> {
     fn drop_expired(&mut self, now: Duration) {
         if now >= self.cleaned_at + CLEANUP_INTERVAL {
             self.cleaned_at = now;
+            self.sessions.retain(|(session, _)| now <= session.until);
+            self.recorded_scopes = self.sessions.iter().map(|(session, _)| session.watched.len()).sum();
             self.groups.retain(|group, unrecorded| {
                 unrecorded.scopes.retain(|_, until| now <= *until);
                 Arc::strong_count(group) > 1 || !unrecorded.scopes.is_empty() || unrecorded.all >= Some(now)
             });
             self.unrecorded_scopes = self.groups.values().map(|it| it.scopes.len()).sum();
-        }
-        let is_over = |(session, _): &(DisconnectedSession<S>, Arc<R>)| session.is_expired(now, self.retention);
-        while self.sessions.front().is_some_and(is_over) {
-            self.sessions.pop_front();
         }
     }
 }
@@ -306,33 +304,31 @@ impl<S: Eq + Hash, R: Eq + Hash> DisconnectedSessions<S, R> {
 // === impl DisconnectedSession ===
 
 impl<S> DisconnectedSession<S> {
-    fn is_expired(&self, now: Duration, retention: Duration) -> bool {
-        now.saturating_sub(self.at) > retention
-    }
-
     /// Returns the session if it watched an affected scope and had not acknowledged the revision.
-    fn lagging(&self, is_affected: impl Fn(&S) -> bool, revision: Revision) -> Option<LaggingSession> {
+    fn lagging(&self, is_affected: impl Fn(&S) -> bool, revision: Revision, now: Duration) -> Option<LaggingSession> {
+        let remaining = self.until.checked_sub(now)?;
         let watched = self.watched.iter().filter(|(watched, _)| is_affected(watched));
         let acknowledged = watched.map(|(_, acknowledged)| *acknowledged).min()?;
-        (acknowledged < revision).then(|| LaggingSession::of(&self.watcher, acknowledged, false))
+        (acknowledged < revision).then(|| LaggingSession::of(&self.watcher, acknowledged, Some(remaining)))
     }
 }
 
 // === impl LaggingSession ===
 
 impl LaggingSession {
-    pub(crate) fn of(watcher: &Watcher, acknowledged: Revision, connected: bool) -> Self {
+    /// Whether its stream is still open.
+    pub fn is_connected(&self) -> bool {
+        self.remaining.is_none()
+    }
+
+    pub(crate) fn of(watcher: &Watcher, acknowledged: Revision, remaining: Option<Duration>) -> Self {
         Self {
             client: watcher.client.clone(),
             session: watcher.session,
             address: watcher.address.clone(),
             acknowledged,
-            connected,
+            remaining,
             rejection: None,
-            former_member: None,
-            is_mirror: false,
-            mirror_token: None,
-            is_long_missing: false,
         }
     }
 }
@@ -343,7 +339,7 @@ mod tests {
 
     #[test]
     fn flood_of_scopes_affects_only_the_writes_that_its_watcher_may_read() {
-        let mut sessions = DisconnectedSessions::<(char, usize), char>::new(CLEANUP_INTERVAL, 4);
+        let mut sessions = DisconnectedSessions::<(char, usize), char>::new(4);
         let flood = (0..2 * UNRECORDED_SCOPES_MAX).map(|number| ('a', number));
         for scope in std::iter::once(('b', 0)).chain(flood) {
             let session = DisconnectedSession {
@@ -353,9 +349,9 @@ mod tests {
                     address: String::new(),
                 },
                 watched: vec![(scope, Revision::ZERO)],
-                at: Duration::ZERO,
+                until: CLEANUP_INTERVAL,
             };
-            sessions.add(session, scope.0);
+            sessions.add(session, scope.0, Duration::ZERO);
         }
         let mut status = |team: char, now: Duration| {
             let absent = sessions.lagging(|it| *it == (team, 0), |it| *it == team, Revision::new(1), now);

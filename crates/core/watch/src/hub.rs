@@ -2,13 +2,13 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak, atomic::Ordering},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak, atomic::Ordering},
     time::Duration,
 };
 
 use quorate_model::{
     Clock, Epoch, ErasedArc, GuardScope, NamespaceName, ReadableServices, ResetReason, ResumePoint, Revision,
-    ServiceKey, SessionId, SubscriptionId, VisibleTarget, WatchScope,
+    ServiceKey, SessionId, SubscriptionId, VisibleTarget, WatchScope, client_bounds,
 };
 use tokio::{
     sync::watch,
@@ -64,6 +64,7 @@ struct Shared {
     deliveries: Deliveries,
     /// Incremented for each acknowledgement, and when a session opens or closes.
     acknowledgements: watch::Sender<u64>,
+    restarted_at: OnceLock<Duration>,
 }
 
 /// State that must change together. Locked for the changes of one log entry, never across an await.
@@ -123,7 +124,7 @@ impl Hub {
                 topics_len_max: limits.topics_len_max(),
                 topics_max: limits.topics_max,
                 closing: BTreeSet::new(),
-                disconnected: DisconnectedSessions::new(limits.reconnect_timeout, limits.sessions_max),
+                disconnected: DisconnectedSessions::new(limits.sessions_max),
                 next_session: 0,
                 next_topic: 0,
                 counters: Arc::clone(&counters),
@@ -134,6 +135,7 @@ impl Hub {
             counters,
             deliveries: Deliveries::new(Arc::clone(&clock)),
             acknowledgements: watch::Sender::default(),
+            restarted_at: OnceLock::new(),
             limits,
             clock,
         };
@@ -144,8 +146,8 @@ impl Hub {
 
     /// Records that this member has restarted: the sessions before the restart are unknown.
     pub fn note_restart(&self) {
-        let now = self.shared.clock.now();
-        self.core().disconnected.mark_incomplete(now);
+        let now = *self.shared.restarted_at.get_or_init(|| self.now());
+        self.core().disconnected.mark_incomplete(now + client_bounds::WATCHER);
         self.keys().note_restart(now);
     }
 
@@ -284,15 +286,12 @@ impl Hub {
         let absent = core.disconnected.lagging(is_affected, may_read, revision, now);
         drop(core);
         let sessions = least_acknowledged(&subscribers).filter(|(session, _)| !closing.contains(&session.number));
-        let sessions: Vec<_> = sessions.collect();
-        let current = sessions.iter().filter(|(_, acknowledged)| *acknowledged >= revision);
-        let current: Vec<_> = current.map(|(session, _)| session.number).collect();
-        let mirrors = self.proxies().mirror_status(scope, &current);
-        let connected = sessions
-            .into_iter()
-            .map(|(session, acknowledged)| (&session.watcher, acknowledged));
+        let connected = sessions.map(|(session, acknowledged)| (&session.watcher, acknowledged));
         let proxies = self.proxies().ack_status(&services, revision, lagging_elsewhere, now);
-        AckStatus::new(connected, absent, revision, lagging_elsewhere).merge(proxies.merge(mirrors))
+        AckStatus {
+            restarted_ago: self.shared.restarted_at.get().map(|at| now.saturating_sub(*at)),
+            ..AckStatus::new(connected, absent, revision, lagging_elsewhere).merge(proxies)
+        }
     }
 
     pub(crate) fn proxies(&self) -> &Proxies {
@@ -356,8 +355,12 @@ impl Hub {
         let mut core = self.core();
         core.remove(subscription);
         let client = (&session.watcher, session.readable());
-        core.disconnected
-            .add_refused(session.number, client, subscription.acknowledged(), now);
+        core.disconnected.add_refused(
+            session.number,
+            client,
+            subscription.acknowledged(),
+            (now, now + session.bound()),
+        );
         drop(core);
         self.count_removed();
     }
@@ -606,7 +609,7 @@ impl Core {
     fn begin_close(&mut self, session: &Session, subscriptions: &[Arc<Subscription>], is_closed: bool, now: Duration) {
         self.closing.insert(session.number);
         let refused = self.disconnected.take_refused(session.number, now);
-        if is_closed {
+        if is_closed && !session.is_mirror() {
             return;
         }
         let refused = refused.into_iter().flat_map(|refused| refused.watched);
@@ -616,9 +619,9 @@ impl Core {
             let record = DisconnectedSession {
                 watcher: session.watcher.clone(),
                 watched,
-                at: now,
+                until: now + session.bound(),
             };
-            self.disconnected.add(record, session.readable());
+            self.disconnected.add(record, session.readable(), now);
         }
     }
 

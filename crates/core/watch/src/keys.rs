@@ -17,6 +17,7 @@ use std::{
 
 use quorate_model::{
     Epoch, ResetReason, ResumePoint, Revision, SessionId,
+    client_bounds::WATCHER,
     keys::{KeyPattern, KeyScope, KeyVersion},
 };
 
@@ -95,7 +96,7 @@ impl KeyWatches {
             watchers: BTreeMap::new(),
             index: ScopeIndex::default(),
             waiters: Waiters::default(),
-            disconnected: DisconnectedSessions::new(limits.reconnect_timeout, limits.sessions_max),
+            disconnected: DisconnectedSessions::new(limits.sessions_max),
             next_watcher: 0,
             purged_at: Revision::ZERO,
             waiting: 0,
@@ -157,7 +158,7 @@ impl KeyWatches {
     }
 
     pub(crate) fn note_restart(&mut self, now: Duration) {
-        self.disconnected.mark_incomplete(now);
+        self.disconnected.mark_incomplete(now + WATCHER);
     }
 
     /// Requests a progress marker for each watcher of the scopes that has not acknowledged the revision.
@@ -215,9 +216,9 @@ impl KeyWatches {
             let record = DisconnectedSession {
                 watched: visible.map(|scope| (scope.clone(), watcher.acknowledged)).collect(),
                 watcher: watcher.client,
-                at,
+                until: at + WATCHER,
             };
-            self.disconnected.add(record, watcher.target.readable.clone());
+            self.disconnected.add(record, watcher.target.readable.clone(), at);
         }
     }
 

@@ -49,11 +49,7 @@ pub use follower::{CatalogChange, ChangeBatch, Follower};
 pub use hub::{Hub, SubscribeError};
 pub use keys::{Awaited, KeyPart, KeySession, KeyTarget, KeyUpdate, Waiter};
 pub use limits::Limits;
-pub use proxies::{
-    Dismissal, LastStreams, Mirror, MirrorSubscription, NewMirrors, ProxyAccess, ProxyClient, ProxyCounts,
-    ProxyPresence, ProxySession, ProxyStatus, RosterClient, RosterPage, RosterPosition, Rosters, StoredRosters,
-    UsedServices, lower_case,
-};
+pub use proxies::{ProxyAccess, ProxyClient, ProxyCounts, ProxySession, ProxyStatus, lower_case};
 pub use session::{AckBeyondSent, SessionUpdate, WatchSession, Watcher};
 pub use state_snapshot::{SnapshotPart, SnapshotRequest, StateSnapshot};
 pub use written::WrittenScope;

@@ -1,7 +1,5 @@
 //! The limits of the hub, each with its reason.
 
-use std::time::Duration;
-
 /// The limits of the hub.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
@@ -19,9 +17,6 @@ pub struct Limits {
     /// Distinct combinations of scope and filter. Each stores its filter, which is at most 8 KiB, and evaluates every
     /// change of its services. One caller gets three quarters of them: 50,000.
     pub topics_max: usize,
-    /// How long a disconnected session delays propagation barriers: within that time a client has resumed elsewhere or
-    /// has stopped.
-    pub reconnect_timeout: Duration,
 }
 
 // === impl Limits ===
@@ -43,7 +38,6 @@ impl Default for Limits {
             sessions_max: 10_000,
             subscriptions_max: quorate_model::limits::SUBSCRIPTIONS_PER_STREAM_MAX,
             topics_max: 66_666,
-            reconnect_timeout: Duration::from_secs(15),
         }
     }
 }

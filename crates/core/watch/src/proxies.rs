@@ -6,12 +6,6 @@
 //!
 //! Names in xDS ignore case, so the keys of services are in lower case here.
 
-mod mirrors;
-mod missing;
-mod new_mirrors;
-mod presence;
-mod roster;
-mod roster_copies;
 mod session;
 mod status;
 #[cfg(test)]
@@ -19,34 +13,24 @@ mod tests;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
-use quorate_model::{MemberId, ReadableServices, Revision, ServiceKey, SessionId, WatchScope};
-use tokio::sync::{Notify, mpsc, watch};
+use quorate_model::{ReadableServices, Revision, ServiceKey, SessionId, WatchScope};
+use tokio::sync::Notify;
 
-use self::{missing::MissingKey, new_mirrors::NewRecords, roster::PageRequest, roster_copies::RosterCopies};
 use crate::{AckStatus, LaggingSession, Limits, Watcher, disconnected::DisconnectedSessions, ring::EntryChanges};
 
-pub use mirrors::{Mirror, MirrorSubscription};
-pub use missing::Dismissal;
-pub use new_mirrors::NewMirrors;
-pub use presence::{ProxyPresence, UsedServices};
-pub use roster::{LastStreams, RosterClient, RosterPage, RosterPosition, Rosters};
-pub use roster_copies::StoredRosters;
 pub use session::{ProxyAccess, ProxyClient, ProxySession};
 pub use status::{ProxyCounts, ProxyStatus};
 
 /// The time between an acknowledgement and its effect: gRPC and the workers of Envoy apply a response afterwards.
 const APPLY_TIME: Duration = Duration::from_millis(250);
 
-/// How long a disconnected stream delays barriers: enough for three attempts of both kinds of client to reconnect. It is
-/// shorter than for watches and than a barrier, because a client that exits looks the same.
+/// How long a stream delays barriers after its client has seen it end: enough for three attempts of both kinds of client
+/// to reconnect. It is shorter than for watches, because a client that exits looks the same.
 const RECONNECT_TIME: Duration = Duration::from_secs(5);
-
-/// A client that has been missing for longer is unlikely to return during a barrier.
-const LONG_MISSING_AFTER: Duration = Duration::from_secs(60);
 
 /// The services that are recorded for a wildcard. Beyond that, its stream lists all services again.
 const LISTED_MAX: usize = 1_000;
@@ -59,16 +43,6 @@ const REJECTIONS_MAX: usize = 100;
 pub(crate) struct Proxies {
     /// Never locked across an await.
     table: Mutex<Table>,
-    /// Notified when a stream may have got a readable service.
-    subscribed: Notify,
-    /// See [`ProxyPresence::set_stored`].
-    stored: watch::Sender<UsedServices>,
-    /// Never locked across an await, or after the table.
-    copies: Mutex<RosterCopies>,
-    /// No other lock is taken while it is borrowed.
-    new_mirrors: watch::Sender<NewRecords>,
-    page_requests: OnceLock<mpsc::Sender<PageRequest>>,
-    last_streams: OnceLock<LastStreams>,
 }
 
 #[derive(Debug)]
@@ -76,27 +50,10 @@ struct Table {
     /// By their numbers, which are in the order of opening.
     open: BTreeMap<u64, Proxy>,
     last_number: u64,
-    last_sequence: u64,
-    /// The furthest position up to which another member has copied the roster.
-    peer_sequence: u64,
-    /// See [`Rosters::hold_new_mirrors`].
-    holds_new_mirrors: bool,
-    /// The missing clients, with their positions in the roster. New members learn of them this way.
-    adopted: BTreeMap<MissingKey, (u64, RosterClient)>,
-    /// This member, once it serves its roster.
-    member: Option<MemberId>,
-    /// The streams of each client that has a session id.
-    by_session: BTreeSet<(SessionId, u64)>,
     /// The streams that have a service, and may read it.
     by_service: BTreeMap<ServiceKey, BTreeSet<u64>>,
-    /// Those of these services that have had endpoints. Clients can invent any number of other names.
-    served: BTreeSet<ServiceKey>,
-    /// The services of missing clients without a stream, until their summary is stored. A large roster is stored late.
-    summarized: BTreeSet<ServiceKey>,
     wildcards: BTreeSet<u64>,
     disconnected: DisconnectedSessions<ServiceKey>,
-    /// The services whose clients of an earlier process of this member may still be waiting to reconnect.
-    awaited: UsedServices,
 }
 
 /// An open stream.
@@ -106,13 +63,11 @@ struct Proxy {
     access: Box<dyn ProxyAccess>,
     watcher: Watcher,
     opened_at: Duration,
-    presence: Presence,
-    absent_since: Option<Duration>,
+    /// How long barriers wait for the client after the end of the stream.
+    awaited_for: Duration,
     /// In lower case.
     readable: ReadableServices,
     services: BTreeMap<ServiceKey, Marks>,
-    /// The position of the last change of its services in the roster.
-    sequence: u64,
     /// The services with a due mark.
     due: BTreeSet<ServiceKey>,
     /// A due mark for all services.
@@ -124,16 +79,6 @@ struct Proxy {
     last_rejection: Option<(String, Duration)>,
     problem: Option<String>,
     woken: Arc<Notify>,
-}
-
-/// Whether a client receives the responses of its stream.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Presence {
-    Connected,
-    /// The stream has ended, and the client may not know that.
-    Absent,
-    /// The client has ended the stream.
-    Closed,
 }
 
 /// The revisions of the earliest changes of a service that a client has not acknowledged.
@@ -165,25 +110,10 @@ impl Proxies {
             table: Mutex::new(Table {
                 open: BTreeMap::new(),
                 last_number: 0,
-                last_sequence: 0,
-                peer_sequence: 0,
-                holds_new_mirrors: false,
-                adopted: BTreeMap::new(),
-                member: None,
-                by_session: BTreeSet::new(),
                 by_service: BTreeMap::new(),
-                served: BTreeSet::new(),
-                summarized: BTreeSet::new(),
                 wildcards: BTreeSet::new(),
-                disconnected: DisconnectedSessions::new(RECONNECT_TIME, limits.sessions_max),
-                awaited: UsedServices::NONE,
+                disconnected: DisconnectedSessions::new(limits.sessions_max),
             }),
-            subscribed: Notify::new(),
-            stored: watch::Sender::new(UsedServices::Unknown),
-            copies: Mutex::default(),
-            new_mirrors: watch::Sender::default(),
-            page_requests: OnceLock::new(),
-            last_streams: OnceLock::new(),
         }
     }
 
@@ -230,14 +160,12 @@ impl Proxies {
             WatchScope::Prefix(namespace, prefix) => WatchScope::Prefix(lowered(namespace), lowered(prefix)),
             WatchScope::Namespace(namespace) => WatchScope::Namespace(lowered(namespace)),
         };
-        let missing = self.copies().missing.lagging(&scope);
         let mut table = self.table();
         let may_read = |it: &ReadableServices| it.touches(&scope);
         let absent = table
             .disconnected
             .lagging(|key| scope.covers(key), may_read, revision, now);
         let mut status = AckStatus::new([].into_iter(), absent, revision, &[]);
-        status.may_be_incomplete |= table.awaited.overlaps(&scope);
         let mut acknowledged = BTreeSet::new();
         for proxy in table.open.values() {
             match proxy.confirmed_in(&scope, revision) {
@@ -253,23 +181,16 @@ impl Proxies {
                     let rejection = proxy.last_rejection.as_ref().filter(|_| has_message);
                     status.lagging.push(LaggingSession {
                         rejection: rejection.map(|(message, _)| message.clone()),
-                        former_member: table.member.filter(|_| proxy.presence == Presence::Absent),
-                        is_long_missing: proxy.absent_since.is_some_and(|at| now > at + LONG_MISSING_AFTER),
-                        ..LaggingSession::of(&proxy.watcher, confirmed, proxy.presence == Presence::Connected)
+                        ..LaggingSession::of(&proxy.watcher, confirmed, None)
                     });
                 }
                 Some(_) | None => {}
             }
         }
-        status.lagging.extend(missing);
         // A client has one stream at a time, so its other streams are over.
         (status.lagging).retain(|lagging| lagging.session.is_none_or(|id| !acknowledged.contains(&id)));
         (status.resumed).extend(lagging_elsewhere.iter().filter(|id| acknowledged.contains(*id)));
         status
-    }
-
-    fn copies(&self) -> MutexGuard<'_, RosterCopies> {
-        self.copies.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn table(&self) -> MutexGuard<'_, Table> {
@@ -309,26 +230,16 @@ impl Table {
     fn index(&mut self, number: u64, key: &ServiceKey, is_readable: bool) {
         if is_readable {
             self.by_service.entry(key.clone()).or_default().insert(number);
-            self.note_in_roster(number);
         } else {
             self.unindex(number, key);
         }
     }
 
-    fn note_in_roster(&mut self, number: u64) {
-        if let Some(proxy) = self.open.get_mut(&number) {
-            self.last_sequence += 1;
-            proxy.sequence = self.last_sequence;
-        }
-    }
-
     fn unindex(&mut self, number: u64, key: &ServiceKey) {
-        self.note_in_roster(number);
         if let Some(numbers) = self.by_service.get_mut(key) {
             numbers.remove(&number);
             if numbers.is_empty() {
                 self.by_service.remove(key);
-                self.served.remove(key);
             }
         }
     }

@@ -2,11 +2,16 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
 };
 
 use quorate_model::{
     Epoch, Owner, ReadableServices, ResetReason, ResumePoint, Revision, SessionId, SubscriptionId, VisibleTarget,
+    client_bounds,
 };
 use tokio::sync::Notify;
 
@@ -36,6 +41,7 @@ pub(crate) struct Session {
     pub(crate) watcher: Watcher,
     /// The services that the client could read when it subscribed, if that is known.
     readable: Mutex<Option<ReadableServices>>,
+    is_mirror: AtomicBool,
     dirty: Mutex<Dirty>,
     woken: Notify,
 }
@@ -85,6 +91,7 @@ impl Session {
             number,
             watcher,
             readable: Mutex::default(),
+            is_mirror: AtomicBool::new(false),
             dirty: Mutex::default(),
             woken: Notify::new(),
         }
@@ -93,6 +100,19 @@ impl Session {
     pub(crate) fn readable(&self) -> ReadableServices {
         let readable = self.readable.lock().unwrap_or_else(PoisonError::into_inner);
         readable.clone().unwrap_or(ReadableServices::All)
+    }
+
+    pub(crate) fn is_mirror(&self) -> bool {
+        self.is_mirror.load(Ordering::Relaxed)
+    }
+
+    /// How long the client can keep using its state without this session.
+    pub(crate) fn bound(&self) -> Duration {
+        if self.is_mirror() {
+            client_bounds::MIRROR
+        } else {
+            client_bounds::WATCHER
+        }
     }
 
     /// Marks a subscription as updated and wakes the session. Returns whether the session had no updates before.
@@ -183,8 +203,9 @@ impl WatchSession {
         &self.session.watcher
     }
 
-    pub(crate) fn number(&self) -> u64 {
-        self.session.number
+    /// Records that the client is a mirror. Its copies outlast the session, so even an orderly end counts as a disconnect.
+    pub fn mark_as_mirror(&self) {
+        self.session.is_mirror.store(true, Ordering::Relaxed);
     }
 
     /// The targets of all subscriptions.

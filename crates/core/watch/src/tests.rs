@@ -495,7 +495,7 @@ fn lagging(hub: &TestHub) -> (Vec<(String, bool)>, usize) {
     let status = hub.inner.ack_status(&scope.clone().into(), revision(hub.revision), &[]);
     let name = |lagging: &crate::LaggingSession| {
         let client = lagging.client.as_ref().map(ToString::to_string);
-        (client.unwrap_or_default(), lagging.connected)
+        (client.unwrap_or_default(), lagging.remaining.is_none())
     };
     (status.lagging.iter().map(name).collect(), status.acknowledged)
 }

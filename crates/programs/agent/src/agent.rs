@@ -139,7 +139,7 @@ async fn deregister(registrar: Option<Registrar>, host: &Host) -> Result<(), Str
     if denied.is_none() {
         (host.log)("deregistered all instances");
     }
-    let wait = Propagate::default().skipping_long_missing(true);
+    let wait = Propagate::default();
     if timeout(wait.as_duration(), Box::pin(registrar.propagate_close(wait))).await != Ok(true) {
         (host.log)("some members or watchers have not confirmed the deregistration in time");
     }

@@ -142,7 +142,7 @@ impl Wrapper {
         let Some(generation) = self.write_in_time("drain", Box::pin(write)).await.flatten() else {
             return false;
         };
-        let client = client.with_propagation(wait.skipping_long_missing(true));
+        let client = client.with_propagation(wait);
         let barrier = client.set_availability(&key.service, &key.id, Some(generation), draining);
         let response = timeout(wait.as_duration() + STOP_WRITE_TIMEOUT, Box::pin(barrier)).await;
         let propagation = response.ok().and_then(|response| response.ok()?.value.propagation);

@@ -1,26 +1,15 @@
-//! The id under which a source waits for the copies of a mirror, even while no process runs.
+//! The id of a mirror that acknowledges through a node in Consul, see [`ReaderNode`](crate::consul::ReaderNode).
 //!
 //! The mirrors of a source usually share their name, and the processes of a mirror may use different addresses. So the id
 //! is derived from the target itself.
 
-use std::{rc::Rc, time::Duration};
+use std::rc::Rc;
 
 use quorate_model::{NamespaceName, OriginName, SessionId};
 use serde::Deserialize;
-use tokio::time::{sleep, timeout};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::{
-    Error, Registry, Side,
-    consul::{Api, ReaderNode},
-    source::no_instances,
-};
-
-/// How long a withdrawal waits for the source, which may be lost for good.
-const CONTACT_TIME: Duration = Duration::from_secs(5);
-
-/// How long a withdrawal stays subscribed. Members read the rosters of each other once a second.
-const SPREAD_TIME: Duration = Duration::from_secs(3);
+use crate::{Error, Registry, Side, consul::Api};
 
 /// The ids of a mirror in one namespace.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -75,30 +64,4 @@ pub(crate) async fn read(
         }
     };
     Ok(registry.and_then(|registry| xxh3_64(format!("{origin} {registry}").as_bytes()).try_into().ok()))
-}
-
-/// Tells the source that the copies with this id are gone. Returns false if it was not reached.
-pub(crate) async fn withdraw(source: Option<&Rc<Side>>, namespace: &NamespaceName, id: Option<SessionId>) -> bool {
-    let Some(source) = source else { return false };
-    let client = match &source.registry {
-        Registry::Quorate(client) if id.is_some() => client.with_namespace(namespace.clone()),
-        Registry::Quorate(_) => return false,
-        Registry::Consul(_) => {
-            let Ok(node) = ReaderNode::new(source, namespace, &Rc::default()) else {
-                return false;
-            };
-            let Some((node, id)) = node.zip(id) else { return true };
-            return node.remove(id).await.is_ok();
-        }
-    };
-    let mut watcher = client.watch_namespace(no_instances()).for_mirror(None, id).open();
-    if !matches!(timeout(CONTACT_TIME, watcher.next()).await, Ok(Ok(_))) {
-        return false;
-    }
-    let has_spread = tokio::select! {
-        () = async { while watcher.next().await.is_ok() {} } => false,
-        () = sleep(SPREAD_TIME) => true,
-    };
-    watcher.close().await;
-    has_spread
 }

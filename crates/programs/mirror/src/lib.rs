@@ -24,7 +24,7 @@ use futures::future::{join_all, try_join_all};
 use tokio::sync::Semaphore;
 
 pub use self::options::{ConsulOptions, Error, ErrorKind, NAMESPACES_MAX, Options, Registry, Side};
-use self::{claim::Claim, listener::Status, supervisor::Supervisor, target::Target};
+use self::{claim::Claim, consul::ReaderNode, listener::Status, supervisor::Supervisor, target::Target};
 
 /// Keeps the copies current until `stop` completes. `listen` is the address for metrics and probes.
 ///
@@ -63,7 +63,8 @@ pub async fn run(
     result
 }
 
-/// Removes all copies of the origin from the target, and tells the source. Fails if a mirror still renews them.
+/// Removes all copies of the origin from the target, and the node of a reader from the source. Fails if a mirror still
+/// renews the copies.
 pub async fn remove(source: Option<Side>, target: Side, options: Options) -> Result<(), Error> {
     let (source, side, options) = (source.map(Rc::new), Rc::new(target), Rc::new(options));
     for namespace in &options.namespaces {
@@ -71,10 +72,11 @@ pub async fn remove(source: Option<Side>, target: Side, options: Options) -> Res
         let claim = Claim::new(&side, &side, &options, namespace)?;
         Box::pin(claim.await_end(namespace)).await?;
     }
-    let mut withdrawals = Vec::new();
     for namespace in &options.namespaces {
+        let node = source
+            .as_ref()
+            .map(|source| ReaderNode::new(source, namespace, &Rc::default()));
         let id = Box::pin(identity::read(&side, &options.origin.name, namespace)).await?;
-        withdrawals.push(identity::withdraw(source.as_ref(), namespace, id));
         let count = Target::new(&side, namespace, &options.origin)?.remove_all().await?;
         let name = &options.origin.name;
         let target = &side.name;
@@ -83,17 +85,9 @@ pub async fn remove(source: Option<Side>, target: Side, options: Options) -> Res
             1 => format!("mirror {name}: removed 1 copy in {namespace} from {target}"),
             _ => format!("mirror {name}: removed {count} copies in {namespace} from {target}"),
         });
-    }
-    if join_all(withdrawals).await.contains(&false) {
-        (options.log)("the source was not told: if --wait there names this mirror, run the command that it prints");
-    } else if source
-        .as_ref()
-        .is_some_and(|it| matches!(it.registry, Registry::Quorate(_)))
-    {
-        (options.log)(
-            "the source was told; if the token has changed or a member is down, --wait there may still name this \
-             mirror: then run the command that it prints",
-        );
+        if let Some((node, id)) = node.transpose()?.flatten().zip(id) {
+            Box::pin(node.remove(id)).await?;
+        }
     }
     Ok(())
 }

@@ -8,7 +8,6 @@ use std::rc::Rc;
 use quorate_client::WatchCheckpoint;
 use quorate_model::{ClusterId, NamespaceName, ServiceName};
 
-pub(crate) use self::quorate::no_instances;
 use self::{consul::ConsulSource, quorate::QuorateSource};
 use crate::{
     Error, Registry, Side,

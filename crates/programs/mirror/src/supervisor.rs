@@ -3,15 +3,10 @@
 //! Each tenure has a new worker, which reads both sides after the claim was taken. So it is never older than the writes
 //! of its predecessor. Their subscriptions at the source overlap, so that `--wait` always waits for one of them.
 
-use std::{
-    cell::{Cell, RefCell},
-    future::pending,
-    rc::Rc,
-    time::Duration,
-};
+use std::{cell::Cell, future::pending, rc::Rc, time::Duration};
 
 use quorate_model::{
-    ClusterId, SessionId,
+    ClusterId,
     claim::{ClaimAction, ClaimRole},
 };
 use tokio::{
@@ -46,9 +41,6 @@ const RELEASE_TIME: Duration = Duration::from_secs(3);
 /// The wait of a stopping process for its successor: less than the 30 seconds that Kubernetes allows.
 const HAND_OVER_TIME: Duration = Duration::from_secs(20);
 
-/// The earlier ids that a process remembers. Each restore of the target adds one, and a current worker withdraws them.
-const EARLIER_IDS_MAX: usize = 16;
-
 const REFUSED: &str = "error: refused, because a mirror from another source wrote the copies with this name; give \
                        this mirror another name, or correct its source. To replace the other one, stop it, and run this \
                        one with --allow-removal";
@@ -68,8 +60,6 @@ struct Context<'a> {
     slots: Rc<Semaphore>,
     status: &'a Status,
     identity: Rc<Cell<Identity>>,
-    /// The ids before the former one, the latest first. The source may still have their records.
-    earlier_ids: RefCell<Vec<SessionId>>,
     /// Whether no tenure has ended yet. A new process replaces the holder, so that a restart does not wait for a lapse.
     is_new: bool,
     /// Identifies the last line in the log.
@@ -113,7 +103,6 @@ impl<'a> Supervisor<'a> {
             slots: Rc::clone(slots),
             status,
             identity: Rc::default(),
-            earlier_ids: RefCell::default(),
             is_new: true,
             logged: Cell::default(),
         };
@@ -211,10 +200,7 @@ impl<'a> Context<'a> {
                 // Before the first read, so that a write that does not wait for this node is part of that read.
                 Box::pin(node.acknowledge(0)).await?;
             }
-            let mut source = starting.take().expect("it was set above");
-            if let Some(source) = source.quorate() {
-                source.set_identity(&self.identity);
-            }
+            let source = starting.take().expect("it was set above");
             worker
                 .insert(Worker::new(
                     (source, node),
@@ -320,35 +306,18 @@ impl<'a> Context<'a> {
     async fn follow_identities(&self) {
         loop {
             sleep(IDENTIFY_INTERVAL).await;
-            Box::pin(self.withdraw_earlier_id()).await;
             drop(self.claim.identify().await);
             drop(Box::pin(self.identify_target()).await);
         }
     }
 
-    async fn withdraw_earlier_id(&self) {
-        let id = self.earlier_ids.borrow().last().copied();
-        if id.is_some()
-            && self.status.is_current.get()
-            && identity::withdraw(Some(&self.claim.from), &self.status.namespace, id).await
-        {
-            self.earlier_ids.borrow_mut().pop();
-        }
-    }
-
     async fn identify_target(&self) -> Result<(), Error> {
         let Claim { from, to, options, .. } = &*self.claim;
-        if !matches!(&from.registry, Registry::Consul(it) if it.included_origin.is_none()) {
+        if matches!(&from.registry, Registry::Consul(it) if it.included_origin.is_some()) {
             let current = identity::read(to, &options.origin.name, &self.status.namespace).await?;
             let former = self.identity.get().current;
             if current.is_some() && current != former {
-                let mut earlier = self.earlier_ids.borrow_mut();
-                if let Some(id) = self.identity.replace(Identity { current, former }).former {
-                    earlier.insert(0, id);
-                }
-                // A restore of Consul can bring an id back.
-                earlier.retain(|id| Some(*id) != current);
-                earlier.truncate(EARLIER_IDS_MAX);
+                self.identity.set(Identity { current, former });
             }
         }
         Ok(())

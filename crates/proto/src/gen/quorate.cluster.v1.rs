@@ -1964,6 +1964,108 @@ pub mod cluster_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// See `Operator.SetHostAvailability`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetHostAvailabilityRequest {
+    /// The IP address or host name, as the instances have registered it.
+    #[prost(string, tag = "1")]
+    pub address: ::prost::alloc::string::String,
+    /// The namespace; empty means "default".
+    #[prost(string, tag = "2")]
+    pub namespace: ::prost::alloc::string::String,
+    /// Change the instances of all namespaces instead.
+    #[prost(bool, tag = "3")]
+    pub all_namespaces: bool,
+    /// Change only the instances of services with this name; may be empty.
+    #[prost(string, tag = "4")]
+    pub service: ::prost::alloc::string::String,
+    /// The new availability. A drain leaves a disabled instance disabled.
+    #[prost(enumeration = "super::super::registry::v1::Availability", tag = "5")]
+    pub availability: i32,
+    /// For DRAINING: milliseconds of log time until the instances become DISABLED; 0 means no time limit.
+    #[prost(uint64, tag = "6")]
+    pub drain_ms: u64,
+    /// Change an instance even if its service then has fewer available instances than its minimum.
+    #[prost(bool, tag = "7")]
+    pub force: bool,
+    /// Wait until the writes have propagated. Unless a service is named, a drain or a disable also has a laggard while the
+    /// host gets traffic in other namespaces.
+    #[prost(message, optional, tag = "8")]
+    pub propagate: ::core::option::Option<super::super::registry::v1::Propagate>,
+}
+/// See `Operator.SetHostAvailability`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SetHostAvailabilityResponse {
+    /// Response header.
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::super::registry::v1::ResponseHeader>,
+    /// The selected instances, ordered by namespace, service and id.
+    #[prost(message, repeated, tag = "2")]
+    pub results: ::prost::alloc::vec::Vec<set_host_availability_response::Change>,
+    /// The copies of mirrors at the address, which only their source or an override can change.
+    #[prost(uint32, tag = "3")]
+    pub skipped_copies: u32,
+    /// The instances at the address in other namespaces.
+    #[prost(uint32, tag = "4")]
+    pub other_namespaces: u32,
+    /// The result of the propagation barrier, if one was requested.
+    #[prost(message, optional, tag = "5")]
+    pub propagation: ::core::option::Option<super::super::registry::v1::Propagation>,
+}
+/// Nested message and enum types in `SetHostAvailabilityResponse`.
+pub mod set_host_availability_response {
+    /// The write of one instance.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Change {
+        /// Its namespace.
+        #[prost(string, tag = "1")]
+        pub namespace: ::prost::alloc::string::String,
+        /// Its service.
+        #[prost(string, tag = "2")]
+        pub service: ::prost::alloc::string::String,
+        /// Its id.
+        #[prost(string, tag = "3")]
+        pub id: ::prost::alloc::string::String,
+        /// The generation of its registration; 0 if the write has failed.
+        #[prost(uint64, tag = "4")]
+        pub generation: u64,
+        /// Whether anything changed.
+        #[prost(bool, tag = "5")]
+        pub changed: bool,
+        /// Whether an override disables it.
+        #[prost(bool, tag = "6")]
+        pub overridden: bool,
+        /// The word from the error table; empty if the write has succeeded.
+        #[prost(string, tag = "7")]
+        pub reason: ::prost::alloc::string::String,
+        /// The message of that error.
+        #[prost(string, tag = "8")]
+        pub message: ::prost::alloc::string::String,
+    }
+}
+/// See `Operator.AwaitPropagation`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AwaitPropagationRequest {
+    /// The namespace; empty means "default".
+    #[prost(string, tag = "1")]
+    pub namespace: ::prost::alloc::string::String,
+    /// The service.
+    #[prost(string, tag = "2")]
+    pub service: ::prost::alloc::string::String,
+    /// The time to wait; absent means the default.
+    #[prost(message, optional, tag = "3")]
+    pub propagate: ::core::option::Option<super::super::registry::v1::Propagate>,
+}
+/// See `Operator.AwaitPropagation`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AwaitPropagationResponse {
+    /// Response header.
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::super::registry::v1::ResponseHeader>,
+    /// The result of the barrier.
+    #[prost(message, optional, tag = "2")]
+    pub propagation: ::core::option::Option<super::super::registry::v1::Propagation>,
+}
 /// See `Operator.ListGuards`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListGuardsRequest {
@@ -2127,6 +2229,9 @@ pub struct SetOverrideRequest {
     /// Set the override even if too few instances remain available.
     #[prost(bool, tag = "6")]
     pub force: bool,
+    /// Set the override even if no instance has the id, the version or the zone yet.
+    #[prost(bool, tag = "7")]
+    pub in_advance: bool,
 }
 /// See `Operator.SetOverride`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2302,8 +2407,8 @@ pub mod operator_client {
     use tonic::codegen::http::Uri;
     /// Overrides and service settings, which operators set independently of the registrations.
     ///
-    /// Overrides and settings are stored separately from instances: they need no instance, and survive re-registration,
-    /// restarts and restores. Requests are idempotent and may be repeated.
+    /// Overrides and settings are stored separately from instances: they survive re-registration, restarts and
+    /// restores. Requests are idempotent and may be repeated.
     #[derive(Debug, Clone)]
     pub struct OperatorClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -2375,6 +2480,7 @@ pub mod operator_client {
         }
         /// Sets an override. Replaces an existing override with the same target and kind. Fails with BELOW_MINIMUM if it would
         /// leave a service fewer available instances than its minimum, or if an override of a version would leave none.
+        /// Fails with NOT_FOUND if a new override matches no instance, unless it is set `in_advance`.
         pub async fn set_override(
             &mut self,
             request: impl tonic::IntoRequest<super::SetOverrideRequest>,
@@ -2447,6 +2553,61 @@ pub mod operator_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("quorate.cluster.v1.Operator", "ListOverrides"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Sets the availability of all instances that have an endpoint with an address. Each is written separately, so that
+        /// one refusal keeps no other instance in traffic. Fails with NOT_FOUND if there is none.
+        pub async fn set_host_availability(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetHostAvailabilityRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetHostAvailabilityResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.cluster.v1.Operator/SetHostAvailability",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("quorate.cluster.v1.Operator", "SetHostAvailability"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Waits until the state of a service that this member has now has propagated, as a write with `propagate` does.
+        pub async fn await_propagation(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AwaitPropagationRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AwaitPropagationResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.cluster.v1.Operator/AwaitPropagation",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("quorate.cluster.v1.Operator", "AwaitPropagation"),
+                );
             self.inner.unary(req, path, codec).await
         }
         /// Changes the settings of a service. The service need not have instances.
@@ -2597,6 +2758,7 @@ pub mod operator_server {
     pub trait Operator: std::marker::Send + std::marker::Sync + 'static {
         /// Sets an override. Replaces an existing override with the same target and kind. Fails with BELOW_MINIMUM if it would
         /// leave a service fewer available instances than its minimum, or if an override of a version would leave none.
+        /// Fails with NOT_FOUND if a new override matches no instance, unless it is set `in_advance`.
         async fn set_override(
             &self,
             request: tonic::Request<super::SetOverrideRequest>,
@@ -2618,6 +2780,23 @@ pub mod operator_server {
             request: tonic::Request<super::ListOverridesRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ListOverridesResponse>,
+            tonic::Status,
+        >;
+        /// Sets the availability of all instances that have an endpoint with an address. Each is written separately, so that
+        /// one refusal keeps no other instance in traffic. Fails with NOT_FOUND if there is none.
+        async fn set_host_availability(
+            &self,
+            request: tonic::Request<super::SetHostAvailabilityRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetHostAvailabilityResponse>,
+            tonic::Status,
+        >;
+        /// Waits until the state of a service that this member has now has propagated, as a write with `propagate` does.
+        async fn await_propagation(
+            &self,
+            request: tonic::Request<super::AwaitPropagationRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AwaitPropagationResponse>,
             tonic::Status,
         >;
         /// Changes the settings of a service. The service need not have instances.
@@ -2665,8 +2844,8 @@ pub mod operator_server {
     }
     /// Overrides and service settings, which operators set independently of the registrations.
     ///
-    /// Overrides and settings are stored separately from instances: they need no instance, and survive re-registration,
-    /// restarts and restores. Requests are idempotent and may be repeated.
+    /// Overrides and settings are stored separately from instances: they survive re-registration, restarts and
+    /// restores. Requests are idempotent and may be repeated.
     #[derive(Debug)]
     pub struct OperatorServer<T> {
         inner: Arc<T>,
@@ -2863,6 +3042,97 @@ pub mod operator_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListOverridesSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.cluster.v1.Operator/SetHostAvailability" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetHostAvailabilitySvc<T: Operator>(pub Arc<T>);
+                    impl<
+                        T: Operator,
+                    > tonic::server::UnaryService<super::SetHostAvailabilityRequest>
+                    for SetHostAvailabilitySvc<T> {
+                        type Response = super::SetHostAvailabilityResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetHostAvailabilityRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operator>::set_host_availability(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetHostAvailabilitySvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.cluster.v1.Operator/AwaitPropagation" => {
+                    #[allow(non_camel_case_types)]
+                    struct AwaitPropagationSvc<T: Operator>(pub Arc<T>);
+                    impl<
+                        T: Operator,
+                    > tonic::server::UnaryService<super::AwaitPropagationRequest>
+                    for AwaitPropagationSvc<T> {
+                        type Response = super::AwaitPropagationResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AwaitPropagationRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operator>::await_propagation(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AwaitPropagationSvc(inner);
                         let codec = crate::codec::MessageCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -5810,29 +6080,6 @@ pub mod governance_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-/// See `Xds.DismissXdsClients`.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DismissXdsClientsRequest {
-    /// The namespace of the service; empty for "default".
-    #[prost(string, tag = "1")]
-    pub namespace: ::prost::alloc::string::String,
-    /// The clients stay missing for their other services. Empty for all services of all namespaces.
-    #[prost(string, tag = "2")]
-    pub service: ::prost::alloc::string::String,
-    /// The address of the clients as a barrier names it, with or without the port; "\*" for all addresses.
-    #[prost(string, tag = "3")]
-    pub address: ::prost::alloc::string::String,
-}
-/// See `Xds.DismissXdsClients`.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DismissXdsClientsResponse {
-    /// Response header.
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<super::super::registry::v1::ResponseHeader>,
-    /// The number of dismissed clients. The unknown clients of a removed member count as one.
-    #[prost(uint32, tag = "2")]
-    pub dismissed: u32,
-}
 /// See `Xds.ListXdsClients`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListXdsClientsRequest {
@@ -5910,10 +6157,6 @@ pub struct XdsClient {
     /// The last part of its requests that is not served, such as an invalid name; empty if there was none.
     #[prost(string, tag = "17")]
     pub problem: ::prost::alloc::string::String,
-    /// The last member of a missing client; 0 for a connected one. Several members may list a missing client, with only
-    /// `node_id`, `address`, `service_count` and `problem`.
-    #[prost(uint64, tag = "18")]
-    pub former_member_id: u64,
 }
 /// Generated client implementations.
 pub mod xds_client {
@@ -5996,7 +6239,7 @@ pub mod xds_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Lists the open xDS streams of this member, and the missing clients that it knows.
+        /// Lists the open xDS streams of this member.
         pub async fn list_xds_clients(
             &mut self,
             request: impl tonic::IntoRequest<super::ListXdsClientsRequest>,
@@ -6021,32 +6264,6 @@ pub mod xds_client {
                 .insert(GrpcMethod::new("quorate.cluster.v1.Xds", "ListXdsClients"));
             self.inner.unary(req, path, codec).await
         }
-        /// Ends the wait of propagation barriers for missing clients: those that have fallen silent, or whose member was removed
-        /// or has moved. Connected clients are not affected. Send it to each member.
-        pub async fn dismiss_xds_clients(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DismissXdsClientsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DismissXdsClientsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::MessageCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/quorate.cluster.v1.Xds/DismissXdsClients",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("quorate.cluster.v1.Xds", "DismissXdsClients"));
-            self.inner.unary(req, path, codec).await
-        }
     }
 }
 /// Generated server implementations.
@@ -6062,21 +6279,12 @@ pub mod xds_server {
     /// Generated trait containing gRPC methods that should be implemented for use with XdsServer.
     #[async_trait]
     pub trait Xds: std::marker::Send + std::marker::Sync + 'static {
-        /// Lists the open xDS streams of this member, and the missing clients that it knows.
+        /// Lists the open xDS streams of this member.
         async fn list_xds_clients(
             &self,
             request: tonic::Request<super::ListXdsClientsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ListXdsClientsResponse>,
-            tonic::Status,
-        >;
-        /// Ends the wait of propagation barriers for missing clients: those that have fallen silent, or whose member was removed
-        /// or has moved. Connected clients are not affected. Send it to each member.
-        async fn dismiss_xds_clients(
-            &self,
-            request: tonic::Request<super::DismissXdsClientsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DismissXdsClientsResponse>,
             tonic::Status,
         >;
     }
@@ -6187,51 +6395,6 @@ pub mod xds_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListXdsClientsSvc(inner);
-                        let codec = crate::codec::MessageCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/quorate.cluster.v1.Xds/DismissXdsClients" => {
-                    #[allow(non_camel_case_types)]
-                    struct DismissXdsClientsSvc<T: Xds>(pub Arc<T>);
-                    impl<
-                        T: Xds,
-                    > tonic::server::UnaryService<super::DismissXdsClientsRequest>
-                    for DismissXdsClientsSvc<T> {
-                        type Response = super::DismissXdsClientsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DismissXdsClientsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Xds>::dismiss_xds_clients(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DismissXdsClientsSvc(inner);
                         let codec = crate::codec::MessageCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -6439,7 +6602,7 @@ pub struct AwaitCopiesRequest {
     /// The revision in the header of the write.
     #[prost(uint64, tag = "5")]
     pub revision: u64,
-    /// The time to wait; absent means 10 seconds.
+    /// The time to wait; absent means 80 seconds.
     #[prost(message, optional, tag = "6")]
     pub propagate: ::core::option::Option<super::super::registry::v1::Propagate>,
 }

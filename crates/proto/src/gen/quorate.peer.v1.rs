@@ -1109,10 +1109,15 @@ pub struct AwaitResponse {
     /// Those of `waiting_sessions` that have resumed here and acknowledged the revision.
     #[prost(fixed64, repeated, tag = "4")]
     pub gone_on: ::prost::alloc::vec::Vec<u64>,
-    /// Whether this member may have missed sessions that disconnected recently: it has just restarted, or too many
-    /// disconnected.
+    /// Whether clients that are not listed may still use the old state.
     #[prost(bool, tag = "5")]
     pub unsure: bool,
+    /// The reason, for operators. Members of version 0.4.0 send none.
+    #[prost(string, tag = "6")]
+    pub unsure_reason: ::prost::alloc::string::String,
+    /// The time since this member restarted, and so forgot its clients; absent in its first process.
+    #[prost(uint64, optional, tag = "7")]
+    pub restarted_ms_ago: ::core::option::Option<u64>,
 }
 /// Nested message and enum types in `AwaitResponse`.
 pub mod await_response {
@@ -1137,130 +1142,9 @@ pub mod await_response {
         /// The message with which an xDS client has rejected a response.
         #[prost(string, optional, tag = "6")]
         pub rejection: ::core::option::Option<::prost::alloc::string::String>,
-        /// The removed or moved member at which an xDS client was last seen; 0 for a client of this member.
-        #[prost(uint64, tag = "7")]
-        pub former_member_id: u64,
-        /// Whether this is the record of a mirror, whose id is `session_id`.
-        #[prost(bool, tag = "8")]
-        pub mirror: bool,
-        /// Whether the member has missed this xDS client or mirror for over a minute.
-        #[prost(bool, tag = "9")]
-        pub long_missing: bool,
-        /// The token of the mirror.
-        #[prost(uint64, optional, tag = "10")]
-        pub mirror_token_id: ::core::option::Option<u64>,
-    }
-}
-/// See `Propagation.ReadRoster`.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReadRosterRequest {
-    /// From the previous response; 0 at first.
-    #[prost(fixed64, tag = "1")]
-    pub run_id: u64,
-    /// From the previous response; 0 at first.
-    #[prost(uint64, tag = "2")]
-    pub sequence: u64,
-}
-/// See `Propagation.ReadRoster`.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ReadRosterResponse {
-    /// The process of the member. If the request names another process, the changes start at the beginning.
-    #[prost(fixed64, tag = "1")]
-    pub run_id: u64,
-    /// The position after these changes.
-    #[prost(uint64, tag = "2")]
-    pub sequence: u64,
-    /// Whether there are further changes.
-    #[prost(bool, tag = "3")]
-    pub has_more: bool,
-    /// The clients whose services have changed.
-    #[prost(message, repeated, tag = "4")]
-    pub changed: ::prost::alloc::vec::Vec<read_roster_response::Client>,
-    /// The sessions of all clients that are connected and have subscribed.
-    #[prost(fixed64, repeated, tag = "5")]
-    pub arrived: ::prost::alloc::vec::Vec<u64>,
-    /// The numbers of all streams.
-    #[prost(uint64, repeated, tag = "6")]
-    pub streams: ::prost::alloc::vec::Vec<u64>,
-    /// The address of the process for clients.
-    #[prost(string, tag = "7")]
-    pub address: ::prost::alloc::string::String,
-    /// The process accepts no further client. Only `run_id` and `streams` are set, as at the beginning of the stop.
-    #[prost(bool, tag = "9")]
-    pub stopping: bool,
-}
-/// Nested message and enum types in `ReadRosterResponse`.
-pub mod read_roster_response {
-    /// An xDS client.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-    pub struct Client {
-        /// The beginning of the id of its node.
-        #[prost(string, tag = "1")]
-        pub client_id: ::prost::alloc::string::String,
-        /// Its session. 0 stands for the unknown clients of the member with this address.
-        #[prost(fixed64, tag = "2")]
-        pub session_id: u64,
-        /// Its network address.
-        #[prost(string, tag = "3")]
-        pub address: ::prost::alloc::string::String,
-        /// Its services in ascending order: the upper 24 bits of the XXH3 of the namespace, and the lower 40 bits of that of
-        /// the name, both in lower case. For unknown clients: the services for which they were dismissed.
-        #[prost(fixed64, repeated, tag = "4")]
-        pub services: ::prost::alloc::vec::Vec<u64>,
-        /// The number of its stream.
-        #[prost(uint64, tag = "5")]
-        pub stream: u64,
-        /// The member at which a missing client was last seen; 0 for a connected client.
-        #[prost(uint64, tag = "6")]
-        pub former_member_id: u64,
-        /// Present in the record of a mirror. Its `services` are those for which it was dismissed.
-        #[prost(message, optional, tag = "7")]
-        pub mirror: ::core::option::Option<Mirror>,
-    }
-    /// A mirror of one namespace.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-    pub struct Mirror {
-        /// The `mirror_id` of its subscription.
-        #[prost(fixed64, tag = "1")]
-        pub id: u64,
-        /// The namespace.
-        #[prost(string, tag = "2")]
-        pub namespace: ::prost::alloc::string::String,
-        /// The patterns of the services that it may read.
-        #[prost(string, repeated, tag = "3")]
-        pub readable: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-        /// The id of its token.
-        #[prost(uint64, optional, tag = "4")]
-        pub token_id: ::core::option::Option<u64>,
-        /// Whether it is an export, which also has the copies of mirrors.
-        #[prost(bool, tag = "5")]
-        pub is_export: bool,
-    }
-}
-/// The file in which a member keeps the xDS clients of all members.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct StoredRosters {
-    /// The latest process of each member.
-    #[prost(message, repeated, tag = "1")]
-    pub entries: ::prost::alloc::vec::Vec<stored_rosters::Entry>,
-    /// The clients that no member reaches.
-    #[prost(message, repeated, tag = "2")]
-    pub missing: ::prost::alloc::vec::Vec<read_roster_response::Client>,
-    /// Whether the cluster has had mirrors, but no xDS client.
-    #[prost(bool, tag = "3")]
-    pub only_mirrors: bool,
-}
-/// Nested message and enum types in `StoredRosters`.
-pub mod stored_rosters {
-    /// The clients of a process.
-    #[derive(Clone, PartialEq, ::prost::Message)]
-    pub struct Entry {
-        /// Its member.
-        #[prost(uint64, tag = "1")]
-        pub member_id: u64,
-        /// All clients are in `changed`.
-        #[prost(message, optional, tag = "2")]
-        pub roster: ::core::option::Option<super::ReadRosterResponse>,
+        /// How long the member still reports a session that is not connected.
+        #[prost(uint64, tag = "11")]
+        pub remaining_ms: u64,
     }
 }
 /// See `Callers.ReportTokens`.
@@ -3691,31 +3575,6 @@ pub mod propagation_client {
                 .insert(GrpcMethod::new("quorate.peer.v1.Propagation", "Await"));
             self.inner.unary(req, path, codec).await
         }
-        /// Returns changes of the member's xDS clients. Members of versions before 0.4.0 do not implement it.
-        pub async fn read_roster(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ReadRosterRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReadRosterResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::MessageCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/quorate.peer.v1.Propagation/ReadRoster",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("quorate.peer.v1.Propagation", "ReadRoster"));
-            self.inner.unary(req, path, codec).await
-        }
     }
 }
 /// Generated server implementations.
@@ -3736,14 +3595,6 @@ pub mod propagation_server {
             &self,
             request: tonic::Request<super::AwaitRequest>,
         ) -> std::result::Result<tonic::Response<super::AwaitResponse>, tonic::Status>;
-        /// Returns changes of the member's xDS clients. Members of versions before 0.4.0 do not implement it.
-        async fn read_roster(
-            &self,
-            request: tonic::Request<super::ReadRosterRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReadRosterResponse>,
-            tonic::Status,
-        >;
     }
     /// Checks which members and watchers have not applied a write yet. See docs/adr/0015-watches.md.
     #[derive(Debug)]
@@ -3850,51 +3701,6 @@ pub mod propagation_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AwaitSvc(inner);
-                        let codec = crate::codec::MessageCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/quorate.peer.v1.Propagation/ReadRoster" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReadRosterSvc<T: Propagation>(pub Arc<T>);
-                    impl<
-                        T: Propagation,
-                    > tonic::server::UnaryService<super::ReadRosterRequest>
-                    for ReadRosterSvc<T> {
-                        type Response = super::ReadRosterResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReadRosterRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Propagation>::read_roster(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReadRosterSvc(inner);
                         let codec = crate::codec::MessageCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

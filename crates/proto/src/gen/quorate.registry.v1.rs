@@ -476,19 +476,15 @@ pub struct RequestKey {
     #[prost(uint64, tag = "3")]
     pub acked_below: u64,
 }
-/// Propagation barrier: the write waits until no client uses the state before it. First every member, including
-/// learners, applies the write. Then every session that watches an affected service acknowledges it, including sessions
-/// that disconnected within the last 15 seconds; see `Watches`.
+/// Propagation barrier: the write waits until no client in reach uses the state before it. Every member applies the
+/// write, every session that watches an affected service acknowledges it, and the caches of clients that poll expire.
+/// A member or a session that is out of reach is waited for as long as its clients need to notice that and reconnect.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Propagate {
-    /// The timeout in milliseconds. The barrier ends early enough to respond within the deadline of the request. 0 means
-    /// 10,000.
+    /// The timeout in milliseconds, up to 600,000. The barrier ends early enough to respond within the deadline of the
+    /// request. 0 means 80,000.
     #[prost(uint64, tag = "1")]
     pub timeout_ms: u64,
-    /// Neither waits for nor lists the xDS clients and mirrors that have been missing for over a minute. For a program
-    /// that stops whatever the result is. Members before 0.4.0 ignore it.
-    #[prost(bool, tag = "2")]
-    pub skip_long_missing: bool,
 }
 /// The result of a propagation barrier. Every member and session that is not listed has applied the write.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -502,6 +498,10 @@ pub struct Propagation {
     /// The number of sessions that have acknowledged the write.
     #[prost(uint32, tag = "3")]
     pub acknowledged_count: u32,
+    /// The members and sessions that were out of reach for so long that the barrier no longer waited for them. At most
+    /// 10,000.
+    #[prost(message, repeated, tag = "4")]
+    pub skipped: ::prost::alloc::vec::Vec<propagation::Laggard>,
 }
 /// Nested message and enum types in `Propagation`.
 pub mod propagation {
@@ -511,7 +511,7 @@ pub mod propagation {
         /// The member, or the member that the session is connected to.
         #[prost(uint64, tag = "1")]
         pub member_id: u64,
-        /// Absent for a member that has not applied the write or did not respond.
+        /// Absent if the member itself is the reason.
         #[prost(message, optional, tag = "2")]
         pub session: ::core::option::Option<Session>,
         /// The reason, for operators.
@@ -4229,18 +4229,10 @@ pub mod watch_request {
         /// Whether to send the load of the instances as well, see `Loads`.
         #[prost(bool, tag = "8")]
         pub loads: bool,
-        /// Set by a mirror, with the scope `all`: identifies its copies. At feature level 4, writes to the services that it
-        /// may read then wait for a subscription with this id, even while none exists. 0 for other watchers.
-        #[prost(uint64, tag = "9")]
-        pub mirror_id: u64,
-        /// A `mirror_id` whose copies no longer exist. Members forget it while this subscription is open and has
-        /// acknowledged, if the client has the token of that mirror, or may read the same services.
-        #[prost(uint64, tag = "10")]
-        pub former_mirror_id: u64,
-        /// Set with `mirror_id` by an export to Kubernetes, with any scope: up to 64 patterns such as "shop/db\*", separated
-        /// by spaces. Only writes to these services wait for the id, including those to copies.
-        #[prost(string, tag = "11")]
-        pub mirror_exports: ::prost::alloc::string::String,
+        /// Set by a client that copies the instances to another registry. Its copies outlast the subscription, so `Propagate`
+        /// waits for it until 45 seconds after any end.
+        #[prost(bool, tag = "9")]
+        pub mirror: bool,
         /// The services to watch.
         #[prost(oneof = "subscribe::Scope", tags = "3, 4, 5")]
         pub scope: ::core::option::Option<subscribe::Scope>,
@@ -4990,7 +4982,7 @@ pub struct GetKeyRequest {
     /// Returns the key only if it is held. Not together with `revision`.
     #[prost(bool, tag = "4")]
     pub held: bool,
-    /// The required consistency; absent means stale.
+    /// The required consistency; absent means linearizable.
     #[prost(message, optional, tag = "5")]
     pub consistency: ::core::option::Option<Consistency>,
 }
@@ -5022,7 +5014,7 @@ pub struct ListKeysRequest {
     /// Leaves the values out.
     #[prost(bool, tag = "5")]
     pub without_values: bool,
-    /// The required consistency; absent means stale.
+    /// The required consistency; absent means linearizable.
     #[prost(message, optional, tag = "6")]
     pub consistency: ::core::option::Option<Consistency>,
     /// The maximum number of keys: at most 1,000, which is also the default. A page ends earlier after 1 MiB.
@@ -5322,7 +5314,7 @@ pub struct ListVersionsRequest {
     /// The key.
     #[prost(string, tag = "2")]
     pub key: ::prost::alloc::string::String,
-    /// The required consistency; absent means stale.
+    /// The required consistency; absent means linearizable.
     #[prost(message, optional, tag = "3")]
     pub consistency: ::core::option::Option<Consistency>,
     /// The maximum number of versions; 0 means all. A page ends earlier after 1 MiB.

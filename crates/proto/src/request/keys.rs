@@ -138,7 +138,7 @@ impl TryFrom<pb::GetKeyRequest> for GetKey {
         Ok(Self {
             key: Key::new(namespace(message.namespace)?, text("key", message.key)?),
             selection: selection(message.revision, message.held)?,
-            consistency: consistency(message.consistency)?,
+            consistency: key_consistency(message.consistency)?,
         })
     }
 }
@@ -152,7 +152,7 @@ impl TryFrom<pb::ListKeysRequest> for ListKeys {
             scope: KeyScope::new(namespace(message.namespace)?, prefix),
             selection: selection(message.revision, message.held)?,
             with_values: !message.without_values,
-            consistency: consistency(message.consistency)?,
+            consistency: key_consistency(message.consistency)?,
             page: page(message.page_size, message.page_token)?,
         })
     }
@@ -166,7 +166,7 @@ impl TryFrom<pb::ListVersionsRequest> for ListVersions {
         let after = token.map(|token| token.parse()).transpose().field("page_token")?;
         Ok(Self {
             key: Key::new(namespace(message.namespace)?, text("key", message.key)?),
-            consistency: consistency(message.consistency)?,
+            consistency: key_consistency(message.consistency)?,
             page: PageRequest::new(page_size_from_wire(message.page_size), after),
         })
     }
@@ -429,4 +429,9 @@ impl TryFrom<pb::watch_keys_request::Start> for WatchKeys {
             open: open.try_into()?,
         })
     }
+}
+
+/// A stale key looks like a current one, and programs act on it, so only a caller that asks for one gets one.
+fn key_consistency(message: Option<pb::Consistency>) -> Result<Consistency, InvalidField> {
+    message.map_or(Ok(Consistency::Linearizable), |message| consistency(Some(message)))
 }

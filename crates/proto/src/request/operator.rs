@@ -28,6 +28,8 @@ pub struct SetOverride {
     pub propagate: Option<Propagate>,
     /// Whether services may fall below their minimums of available instances.
     pub force: bool,
+    /// Whether the override may match no instance yet.
+    pub in_advance: bool,
 }
 
 /// See `Operator.ClearOverride`.
@@ -91,6 +93,7 @@ impl TryFrom<pb::SetOverrideRequest> for SetOverride {
             expires_after,
             propagate: propagation::from_wire(message.propagate)?,
             force: message.force,
+            in_advance: message.in_advance,
         })
     }
 }
@@ -105,6 +108,7 @@ impl From<SetOverride> for pb::SetOverrideRequest {
             expires_after_ms: request.expires_after.map_or(0, ExpiresAfter::as_ms),
             propagate: propagation::to_wire(request.propagate),
             force: request.force,
+            in_advance: request.in_advance,
         }
     }
 }

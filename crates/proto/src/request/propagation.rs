@@ -44,12 +44,9 @@ propagated! {
 }
 
 pub(super) fn from_wire(message: Option<pb::Propagate>) -> Result<Option<Propagate>, InvalidField> {
-    let propagate = message.map(|message| {
-        let propagate = match message.timeout_ms {
-            0 => Ok(Propagate::default()),
-            ms => Propagate::from_ms(ms).field("timeout_ms"),
-        };
-        propagate.map(|it| it.skipping_long_missing(message.skip_long_missing))
+    let propagate = message.map(|message| match message.timeout_ms {
+        0 => Ok(Propagate::default()),
+        ms => Propagate::from_ms(ms).field("timeout_ms"),
     });
     propagate.transpose().map_err(|error| error.within("propagate"))
 }
@@ -57,7 +54,6 @@ pub(super) fn from_wire(message: Option<pb::Propagate>) -> Result<Option<Propaga
 pub(super) fn to_wire(propagate: Option<Propagate>) -> Option<pb::Propagate> {
     propagate.map(|propagate| pb::Propagate {
         timeout_ms: propagate.as_ms(),
-        skip_long_missing: propagate.skips_long_missing(),
     })
 }
 

@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_model::{
-    Epoch, InvalidValue, Owner, Revision, ServicePattern, SessionId, SubscriptionId, WatchScope, WatchTarget, limits,
-};
+use quorate_model::{Epoch, InvalidValue, Owner, Revision, SessionId, SubscriptionId, WatchScope, WatchTarget, limits};
 
 use crate::{
     convert::{
@@ -16,9 +14,6 @@ use crate::{
 };
 
 pub use quorate_model::ResumePoint;
-
-/// The patterns in `mirror_exports`. Members store them, and each barrier reads them.
-const EXPORTS_MAX: usize = 64;
 
 /// A message of a watching client.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,8 +62,8 @@ pub struct Subscribe {
     pub from: Option<ResumePoint>,
     /// Whether to send the load of the instances as well.
     pub loads: bool,
-    /// The `mirror_id`, the `former_mirror_id` and the `mirror_exports`.
-    pub mirror: (Option<SessionId>, Option<SessionId>, Vec<ServicePattern>),
+    /// Whether the client copies the instances to another registry.
+    pub mirror: bool,
 }
 
 // === impl ProgressInterval ===
@@ -196,18 +191,13 @@ impl TryFrom<wire::Subscribe> for Subscribe {
                 revision: Revision::new(from.revision),
             }),
             loads: message.loads,
-            mirror: (
-                message.mirror_id.try_into().ok(),
-                message.former_mirror_id.try_into().ok(),
-                exports(&message.mirror_exports).field("mirror_exports")?,
-            ),
+            mirror: message.mirror,
         })
     }
 }
 
 impl From<Subscribe> for wire::Subscribe {
     fn from(subscribe: Subscribe) -> Self {
-        let patterns: Vec<_> = subscribe.mirror.2.iter().map(ToString::to_string).collect();
         let WatchTarget { scope, filter } = subscribe.watched;
         let namespace = scope.namespace().to_string();
         let scope = match scope {
@@ -225,20 +215,9 @@ impl From<Subscribe> for wire::Subscribe {
                 revision: from.revision.get(),
             }),
             loads: subscribe.loads,
-            mirror_id: subscribe.mirror.0.map_or(0, SessionId::get),
-            former_mirror_id: subscribe.mirror.1.map_or(0, SessionId::get),
-            mirror_exports: patterns.join(" "),
+            mirror: subscribe.mirror,
         }
     }
-}
-
-fn exports(patterns: &str) -> Result<Vec<ServicePattern>, InvalidValue> {
-    let count = patterns.split_whitespace().count();
-    if count > EXPORTS_MAX {
-        let problem = format!("{count} are given, and the limit is {EXPORTS_MAX}; use prefixes");
-        return Err(InvalidValue::new("patterns", problem));
-    }
-    patterns.split_whitespace().map(str::parse).collect()
 }
 
 fn watch_scope(namespace: String, scope: parts::Scope) -> Result<WatchScope, InvalidField> {

@@ -240,7 +240,7 @@ impl From<SetAvailability> for pb::SetAvailabilityRequest {
     }
 }
 
-fn drain(availability: Availability, drain_ms: u64) -> Result<Option<DrainTime>, InvalidField> {
+pub(super) fn drain(availability: Availability, drain_ms: u64) -> Result<Option<DrainTime>, InvalidField> {
     match (availability, drain_ms) {
         (_, 0) => Ok(None),
         (Availability::Draining, ms) => DrainTime::from_ms(ms).map(Some).field("drain_ms"),

@@ -12,7 +12,7 @@ use quorate_model::{
     Consistency, Permission, ResolvedInstance, Revision, ServiceAction, ServiceKey,
     prepared_query::{QueryDefinition, QueryId, StoredQuery},
 };
-use quorate_registry::{Error, Header};
+use quorate_registry::{Cache, Error, Header};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
 use serde::Serialize;
 use serde_json::{Value as Json, json};
@@ -185,6 +185,7 @@ fn execute(call: &Call, view: &View, query: &Query, mut others: Json) -> Result<
     let (own, keys) = (&*call.shared.datacenter, services(view, query));
     for key in &keys {
         call.registry().count_lookup(key, None);
+        call.registry().record_cached(key, Cache::CONSUL);
     }
     let all = keys.iter().flat_map(|key| view.0.instances(key));
     let mut selected = query.select(all, own, |key| view.0.referenced_instance(key));

@@ -14,7 +14,7 @@ use axum::response::{IntoResponse as _, Response};
 use http::StatusCode;
 use quorate_consul_mapping::attributes::SERVICES;
 use quorate_model::{ReadableServices, Revision};
-use quorate_registry::Watching;
+use quorate_registry::{Cache, Watching};
 use serde_json::Value as Json;
 use tokio::time::{sleep, timeout};
 
@@ -71,6 +71,9 @@ async fn query_cached(
     let options = call.parameters.read_options()?;
     let responded = async {
         let _watching = count_lookup(call, &topic);
+        if options.after == Revision::ZERO {
+            record_cached(call, &topic);
+        }
         let Read { view, header } = wait(call, &topic, shape, options).await?;
         let (revision, topic) = (view.0.revision(), visible_topic(call, &view, &topic));
         let changed = call.shared.index.entries().topics.last_change(&topic);
@@ -104,6 +107,15 @@ fn count_lookup(call: &Call, topic: &Topic) -> Option<Vec<Watching>> {
     let is_of_service = matches!(topic, Topic::Service(_) | Topic::Health(_));
     let service = is_of_service.then(|| service_key(&call.argument))??;
     Some(call.registry().count_in_any_case(&service, None))
+}
+
+/// Lets writes wait for the cache of a client that polls.
+fn record_cached(call: &Call, topic: &Topic) {
+    if *topic == Topic::All {
+        call.registry().record_cached_namespace(&SERVICES, Cache::CONSUL);
+    } else if let (Topic::Service(_) | Topic::Health(_), Some(service)) = (topic, service_key(&call.argument)) {
+        call.registry().record_cached_in_any_case(&service, Cache::CONSUL);
+    }
 }
 
 /// A query for objects that Quorate does not have.

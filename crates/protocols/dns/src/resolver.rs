@@ -19,7 +19,7 @@ use quorate_gateway::{
     ResponseCache,
 };
 use quorate_model::{Address, Consistency, NamespaceName, Permission, Revision, ServiceAction, ServiceKey};
-use quorate_registry::{CallerKey, CallerRegistry, ReadableCatalog, domain_name::Selection};
+use quorate_registry::{Cache, CallerKey, CallerRegistry, ReadableCatalog, domain_name::Selection};
 use rand::{Rng as _, SeedableRng as _, rngs::SmallRng};
 use tokio::{sync::OwnedMutexGuard, time::Instant};
 
@@ -103,6 +103,7 @@ pub(crate) struct Resolver {
 struct Version {
     /// The services whose callers include the client.
     services: Vec<ServiceKey>,
+    ttl: u32,
     permission: Permission,
     sources: Sources,
     /// That of the filters of removed instances.
@@ -230,7 +231,7 @@ impl Resolver {
                 });
             // A query that has waited for a worker is counted already.
             if is_current && since.is_none() {
-                count_lookups(registry, &version.services);
+                count_lookups(registry, &version.services, version.ttl);
             }
             is_current
         })
@@ -379,7 +380,7 @@ impl Resolver {
         (registry.authorize(permission.clone(), Consistency::Stale, call.time_left())).await?;
         let mut catalog = registry.catalog_with(permission.clone())?;
         question.services = services_of(&catalog, &permission);
-        count_lookups(registry, &question.services);
+        count_lookups(registry, &question.services, self.ttl.positive);
         let turn = self.wait_for_turn(call, &catalog, &question, &permission).await?;
         if turn.is_some() {
             if let Some((_, records)) = self.cached(registry, &question.key, Some(catalog.revision())) {
@@ -398,6 +399,14 @@ impl Resolver {
         reader.needs_ports = question.kind == RecordType::SRV;
         reader.needs_instances = reader.needs_ports || asks_for_hosts(question.kind);
         let endpoints = reader.read(question.domain, &question.subject);
+        // A prepared query has its own TTL.
+        for (service, ttl) in question
+            .services
+            .iter()
+            .filter_map(|service| Some((service, reader.ttl?)))
+        {
+            registry.record_cached(service, Cache::dns(ttl));
+        }
         if reader.is_complete() {
             drop(turn);
             let Some(endpoints) = endpoints else {
@@ -532,6 +541,7 @@ impl Resolver {
         let memory = records.memory() + sources.memory() + 2 * key.len();
         let version = Version {
             services,
+            ttl,
             permission,
             sources,
             generation: reader.generation,
@@ -642,9 +652,10 @@ fn is_above_query(catalog: &ReadableCatalog, labels: &str) -> bool {
     queries.any(|query| query.definition.name.as_str().ends_with(&end))
 }
 
-fn count_lookups(registry: &CallerRegistry, services: &[ServiceKey]) {
+fn count_lookups(registry: &CallerRegistry, services: &[ServiceKey], ttl: u32) {
     for service in services {
         registry.count_lookup(service, None);
+        registry.record_cached(service, Cache::dns(ttl));
     }
 }
 

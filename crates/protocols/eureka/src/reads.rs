@@ -8,6 +8,7 @@ use axum::{
 };
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE};
 use quorate_model::{Consistency, NamespaceName, ReadableServices, Revision, WatchScope};
+use quorate_registry::Cache;
 use rand::RngExt as _;
 
 use crate::{
@@ -29,7 +30,7 @@ const CATCH_UP_TIME: Duration = Duration::from_secs(2);
 
 /// `GET apps`
 pub(crate) async fn applications(request: &Request<'_>) -> Result<Response, Refusal> {
-    request.call.registry().count_reader(&NamespaceName::default());
+    count_reader(request);
     let response = list(request, Subject::Applications).await?;
     if request.encoding().format == Format::Xml {
         let ((_, readable), now) = (begin(request).await?, request.call.registry().clock().now());
@@ -43,7 +44,7 @@ pub(crate) async fn applications(request: &Request<'_>) -> Result<Response, Refu
 
 /// `GET apps/delta`
 pub(crate) async fn delta(request: &Request<'_>) -> Result<Response, Refusal> {
-    request.call.registry().count_reader(&NamespaceName::default());
+    count_reader(request);
     let Request { shared, call, .. } = request;
     let drawn = {
         let mut random = shared.random.lock().unwrap_or_else(PoisonError::into_inner);
@@ -66,6 +67,8 @@ pub(crate) async fn delta(request: &Request<'_>) -> Result<Response, Refusal> {
 /// `GET vips/VIP` and `GET svips/VIP`
 pub(crate) async fn vip(request: &Request<'_>, is_secure: bool) -> Result<Response, Refusal> {
     count_lookup(request)?;
+    // Any application can have this address.
+    (request.call.registry()).record_cached_namespace(&NamespaceName::default(), Cache::EUREKA);
     let vip = names::in_upper_case(&request.arguments.name);
     list(request, Subject::Vip { vip, is_secure }).await
 }
@@ -103,8 +106,16 @@ pub(crate) async fn instance(request: &Request<'_>) -> Result<Response, Refusal>
 }
 
 fn count_lookup(request: &Request<'_>) -> Result<(), Refusal> {
-    drop(request.call.registry().count_in_any_case(&request.service()?, None));
+    let (registry, service) = (request.call.registry(), request.service()?);
+    drop(registry.count_in_any_case(&service, None));
+    registry.record_cached_in_any_case(&service, Cache::EUREKA);
     Ok(())
+}
+
+fn count_reader(request: &Request<'_>) {
+    let (registry, namespace) = (request.call.registry(), NamespaceName::default());
+    registry.count_reader(&namespace);
+    registry.record_cached_namespace(&namespace, Cache::EUREKA);
 }
 
 async fn list(request: &Request<'_>, subject: Subject) -> Result<Response, Refusal> {

@@ -159,15 +159,14 @@ fn reason(error: &registry::Error) -> Reason {
         Error::MembershipRefused { .. } => Reason::MembershipRefused,
         Error::MembershipBusy { .. } => Reason::MembershipBusy,
         Error::UpgradePending { .. } => Reason::UpgradePending,
+        Error::NoMatch { .. } => Reason::NotFound,
         Error::MemberNotFound { .. } => Reason::MemberNotFound,
         Error::Unauthenticated { .. } => Reason::Unauthenticated,
         Error::PermissionDenied { .. } | Error::Forbidden { .. } => Reason::PermissionDenied,
         Error::ForeignOrigin { .. } => Reason::ForeignOrigin,
         Error::AccessChangeRefused { .. } => Reason::AccessChangeRefused,
         // Another member may still have space.
-        Error::AuditUnavailable | Error::MirrorNotRecorded | Error::UnconfirmedToken | Error::AccessIsOpen { .. } => {
-            Reason::NotReady
-        }
+        Error::AuditUnavailable | Error::UnconfirmedToken | Error::AccessIsOpen { .. } => Reason::NotReady,
         Error::SubscriptionInUse { .. } | Error::OutsideTimeline { .. } => Reason::InvalidArgument,
         Error::TooManySubscriptions { .. } => Reason::LimitExceeded,
         Error::Internal { .. } => Reason::Internal,

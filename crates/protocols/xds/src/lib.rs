@@ -13,7 +13,6 @@
 
 mod admission;
 mod endpoints;
-mod evictions;
 mod hosts;
 mod localities;
 mod name;
@@ -86,9 +85,6 @@ struct Shared {
     gateway: Gateway,
     lists: EndpointLists,
     names: Arc<Shares>,
-    /// The same for silent clients, which must leave room for their own return.
-    absent_names: Arc<Shares>,
-    evictions: Arc<evictions::Evictions>,
     responses: Counter,
     rejections: Counter,
     encodes: Counter,
@@ -108,12 +104,6 @@ pub fn router(parts: Parts) -> Router {
     let shared = Arc::new(Shared {
         gateway: parts.gateway,
         lists: EndpointLists::new(parts.hosts),
-        evictions: Arc::default(),
-        absent_names: Arc::new(Shares::new(
-            CallerLimit::XdsNames,
-            NAMES_LEN_MAX,
-            Arc::clone(&parts.limit_reports),
-        )),
         names: Arc::new(Shares::new(CallerLimit::XdsNames, NAMES_LEN_MAX, parts.limit_reports)),
         responses: counters.declare("quorate_xds_responses_total", "Responses to xDS clients"),
         rejections: counters.declare(

@@ -7,7 +7,7 @@ use envoy_types::pb::{
     envoy::service::discovery::v3::{DeltaDiscoveryResponse, DiscoveryResponse, Resource},
     google::protobuf::Any,
 };
-use quorate_model::{Epoch, Revision, ServiceKey, SessionId};
+use quorate_model::{Epoch, Revision, SessionId};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::{request::Variant, resources::Kind, transport};
@@ -35,8 +35,6 @@ pub(crate) struct Response {
     pub(crate) len: usize,
     /// Whether the member has no memory or no time for a longer response.
     pub(crate) is_closed: bool,
-    /// The services that a restart must know before the client gets the response.
-    pub(crate) unstored: Vec<ServiceKey>,
     pub(crate) removed: Vec<String>,
     /// Follows the version in state of the world, which gRPC uses.
     pub(crate) version_suffix: String,
@@ -73,7 +71,6 @@ impl Response {
             resources: BTreeMap::new(),
             len: 0,
             is_closed: false,
-            unstored: Vec::new(),
             removed: Vec::new(),
             version_suffix: String::new(),
         }

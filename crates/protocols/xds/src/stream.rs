@@ -1,6 +1,5 @@
 //! One stream: waits for requests and changes, and keeps the resources of its client current.
 
-mod absence;
 mod memory;
 mod requests;
 mod responses;
@@ -8,14 +7,17 @@ mod responses;
 use std::{
     collections::BTreeMap,
     mem,
-    sync::{Arc, atomic::AtomicBool},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
 use axum::body::Body;
 use futures::future::OptionFuture;
 use quorate_gateway::{Call, ClientConnection, Error, Reason};
-use quorate_model::{Consistency, Epoch, MaxStaleness, Owner, ReadableServices, ServiceKey, SessionId};
+use quorate_model::{Consistency, Epoch, MaxStaleness, Owner, ReadableServices, ServiceKey, SessionId, client_bounds};
 use quorate_registry::{ProxySession, ReadableCatalog, Share, Watching, WithHeader};
 use ring::digest::{SHA256, digest};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep_until};
@@ -23,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     Shared,
-    localities::Layout,
+    localities::{Layout, Program},
     node::{Node, TOKEN_KEY},
     request::{Request, Variant},
     resources::Kind,
@@ -40,8 +42,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a member that is behind tries to catch up for a new stream. Without a quorum, its state has to do.
 const CATCH_UP_TIME: Duration = Duration::from_secs(1);
 
-/// How long the first stream of a cluster waits for a leader: enough for an election.
-const RECORD_TIME: Duration = Duration::from_secs(3);
+/// A client that has sent data this shortly before the end of its stream knows of the end.
+const HEARD_WITHIN: Duration = Duration::from_secs(1);
 
 /// The staleness above which a member is behind. It is longer than an election takes.
 const STALENESS_MAX_MS: u64 = 5_000;
@@ -63,9 +65,11 @@ pub(crate) struct Stream {
     /// The first request, until it is handled.
     first: Option<Box<Request>>,
     connection: ClientConnection,
+    /// How long the client needs to notice the loss of its stream, and to reconnect.
+    bound: Duration,
     /// Whether the stream ends at a limit of the member. Shared with the response body, in which an eviction shows.
     pub(crate) is_evicted: Arc<AtomicBool>,
-    session: Arc<ProxySession>,
+    session: ProxySession,
     session_id: Option<SessionId>,
     /// The name of the client among the callers of services: its cluster, or else its node.
     client_id: Option<Owner>,
@@ -95,8 +99,8 @@ pub(crate) struct Stream {
     stopping: CancellationToken,
     /// Its part of the member's memory for names, with its size.
     names: Option<(usize, Share)>,
-    /// Its part of the limit of watch streams. None if the stream is being refused.
-    _share: Option<Share>,
+    /// Its part of the limit of watch streams.
+    _share: Share,
 }
 
 /// The state of the protocol for one type of resource.
@@ -149,14 +153,12 @@ impl Stream {
         }
         let resumed = first.versions.iter().find_map(|version| version.session);
         let session_id = resumed.or_else(|| shared.random().try_into().ok());
-        let client = || node.client(&call, variant, session_id.and_then(public_id));
-        let (session, share, refusal) = match registry.open_proxy(client()) {
-            Ok((session, share)) => (session, Some(share), None),
-            Err(error) if resumed.is_none_or(|id| shared.evictions.extend(id, Instant::now())) => {
-                return Err(error.into());
-            }
-            Err(error) => (registry.open_absent_proxy(client()), None, Some(Error::from(error))),
+        let bound = match node.layout.program {
+            Program::Proxy => client_bounds::WATCHER,
+            Program::Grpc | Program::RetainingGrpc => client_bounds::GRPC_XDS,
         };
+        let client = node.client(&call, variant, session_id.and_then(public_id));
+        let (session, share) = registry.open_proxy(client, bound)?;
         let mut checks = interval_at(Instant::now() + CHECK_INTERVAL, CHECK_INTERVAL);
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut stream = Box::new(Self {
@@ -169,7 +171,8 @@ impl Stream {
             first: Some(Box::new(first)),
             connection,
             is_evicted: Arc::default(),
-            session: Arc::new(session),
+            bound,
+            session,
             session_id,
             client_id: node.client_id(),
             watching: BTreeMap::new(),
@@ -190,25 +193,18 @@ impl Stream {
             names: None,
             _share: share,
         });
-        stream.admit(refusal).await?;
+        stream.check_token().await?;
+        stream.catalog()?;
         Ok(stream)
     }
 
-    /// Checks a new stream. After a `refusal`, barriers wait for the services of its first request.
-    async fn admit(&mut self, refusal: Option<Error>) -> Result<(), Error> {
-        self.check_token().await?;
-        self.catalog()?;
-        if let Some(error) = refusal {
-            let _is_refused_anyway = self.handle_first().await;
-            self.note_end(&error);
-            return Err(error);
+    /// Records the error with which this member ends the stream.
+    pub(crate) fn note_end(&mut self, error: &Error) {
+        // The client learns of this end, however long it has been idle.
+        self.connection = ClientConnection::default();
+        if error.reason() == Reason::Overloaded && (self.is_resumed || self.last_nonce > 0) {
+            self.is_evicted.store(true, Ordering::Relaxed);
         }
-        let recorded = self.call.registry().record_xds_use(RECORD_TIME).await;
-        recorded.map_err(|error| {
-            let message =
-                format!("the first xDS client of a cluster needs a quorum: retry, or use another member ({error})");
-            Error::new(Reason::NoQuorum, message)
-        })
     }
 
     /// Waits for the next response. None if the client has ended its requests.
@@ -320,6 +316,20 @@ impl Stream {
 
     fn subscriptions(&mut self, kind: Kind) -> &mut Subscriptions {
         &mut self.types[kind as usize].subscriptions
+    }
+}
+
+/// A client that has fallen silent, or is backing off from a limit, may keep calling its last endpoints.
+impl Drop for Stream {
+    fn drop(&mut self) {
+        let silence = self.connection.silence();
+        if self.is_evicted.load(Ordering::Relaxed) {
+            self.session.await_for(self.bound);
+        } else if silence > HEARD_WITHIN {
+            // At least for a moment, so that a barrier that is waiting names the client.
+            self.session
+                .await_for(self.bound.saturating_sub(silence).max(CHECK_INTERVAL));
+        }
     }
 }
 

@@ -132,11 +132,6 @@ impl Subscriptions {
         (self.resources.iter()).filter_map(|(name, resource)| resource.is_named.then_some(name))
     }
 
-    /// The service of each resource.
-    pub(crate) fn services(&self) -> impl Iterator<Item = &ServiceKey> {
-        self.resources.keys().filter_map(|name| name.service.as_ref())
-    }
-
     pub(crate) fn has_service(&self, service: &ServiceKey) -> bool {
         of_service(&self.resources, service).next().is_some()
     }

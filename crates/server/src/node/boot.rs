@@ -26,7 +26,7 @@ use super::{
     running_node::{RunningNode, TaskGroups},
     second_cluster, servers,
     startup_peer_server::StartupPeerServer,
-    watchdogs, xds_outage, xds_rosters,
+    watchdogs,
 };
 use crate::{Config, Listener, listener, tls::MemberTls, token_file};
 
@@ -98,8 +98,6 @@ pub(super) async fn boot(
     if let Some(timeline) = &disk.timeline {
         timeline.attach(&consensus, &registry);
     }
-    xds_outage::start(&disk.handle, consensus.hub(), &registry, &clock, &tasks.clients);
-    let rosters = xds_rosters::RosterKeeper::start(&disk.handle, &consensus, run_id, &config, &tasks.clients);
     peer_server.stop().await;
     let dns_queries = serve_peers(peer_listener, tls, &consensus, &registry, &tasks.peers);
     enter_cluster(&config, &consensus, (&disk, had_data), &mut *random, &connector, tasks).await?;
@@ -119,7 +117,6 @@ pub(super) async fn boot(
         tasks: client_ports.tasks,
         fatal,
         serving_status,
-        rosters,
         removed: registry.removed(),
         peers: config.start_mode().peers().to_vec(),
         connector,

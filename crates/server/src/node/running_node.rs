@@ -9,9 +9,7 @@ use quorate_registry::Tasks;
 use quorate_storage::FatalError;
 use tokio::{join, sync::watch, time::timeout};
 
-use super::{
-    NodeError, Runtimes, disk::OpenDisk, second_cluster, serving_status::ServingStatus, xds_rosters::RosterKeeper,
-};
+use super::{NodeError, Runtimes, disk::OpenDisk, second_cluster, serving_status::ServingStatus};
 
 // A stop takes at most 16 seconds: the sum of these limits, with the one for tasks three times, and those of
 // `OpenDisk::close`, the runtimes and the audit file. Orchestrators usually kill a process 30 seconds after the signal
@@ -38,7 +36,6 @@ pub(super) struct RunningNode {
     pub(super) tasks: TaskGroups,
     pub(super) fatal: watch::Receiver<Option<FatalError>>,
     pub(super) serving_status: ServingStatus,
-    pub(super) rosters: Option<RosterKeeper>,
     /// Whether the member was removed from its cluster.
     pub(super) removed: watch::Receiver<bool>,
     /// The peer addresses of the other nodes in its configuration.
@@ -126,17 +123,10 @@ impl RunningNode {
             disk,
             tasks,
             serving_status,
-            rosters,
             ..
         } = self;
-        rosters.iter().for_each(RosterKeeper::begin_stop);
         serving_status.stop();
-        let rosters = OptionFuture::from(rosters.as_ref().map(|rosters| rosters.stop(&consensus)));
-        let (drained, (), _) = join!(
-            tasks.clients.stop(DRAIN_MAX),
-            consensus.step_down(HANDOVER_MAX),
-            rosters
-        );
+        let (drained, ()) = join!(tasks.clients.stop(DRAIN_MAX), consensus.step_down(HANDOVER_MAX));
         if drained.is_err() {
             tracing::warn!(
                 after_ms = DRAIN_MAX.as_millis(),

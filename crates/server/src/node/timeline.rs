@@ -13,7 +13,8 @@ use tokio::{
 };
 use tokio_util::sync::DropGuard;
 
-/// Beside the file of [`super::xds_outage`], for the same reasons.
+/// All versions ignore it among the snapshots, and set it aside with them. At the top level, it would make a directory
+/// foreign once the data of its removed member is set aside.
 const DIRECTORY: &str = "snapshots/timeline";
 
 /// How long the loops may take to end. A thread that hangs on the disk is left behind.

@@ -13,8 +13,13 @@ use quorate_proto::{
     registry::{event::Change, watch_response::Told},
     request::watch::{Open, WatchMessage},
 };
-use quorate_tests::{Cluster, Member, id, parts, registration, report_figure, service, watching::WatchStream};
-use tokio::{task::JoinSet, time::Instant};
+use quorate_tests::{
+    Cluster, Member, SETTLED_WITHIN, id, parts, registration, report_figure, service, watching::WatchStream,
+};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, timeout},
+};
 
 use super::{
     raw_watch::{service_target, subscribe},
@@ -33,6 +38,18 @@ async fn frozen_watcher_is_the_only_one_of_many_that_is_reported() {
 #[ignore = "a thousand streams; watches.rs has the command"]
 async fn frozen_watcher_is_the_only_one_of_a_thousand_that_is_reported() {
     check_frozen_watcher(1_000).await;
+}
+
+#[tokio::test]
+async fn member_that_is_cut_off_ends_its_streams_and_serves_its_last_state_to_new_ones() {
+    let cluster = Cluster::start(2).await;
+    let mut watch = subscribed(cluster.member(1), "plain").await;
+    cluster.member(2).kill();
+    let ending = async { while let Ok(Some(_)) = watch.next().await {} };
+    timeout(SETTLED_WITHIN, ending).await.expect("the stream ends");
+
+    let mut watch = subscribed(cluster.member(1), "plain").await;
+    while !matches!(watch.next().await.unwrap().unwrap().told, Some(Told::Reset(_))) {}
 }
 
 async fn subscribed(member: &Member, client: &str) -> WatchStream {

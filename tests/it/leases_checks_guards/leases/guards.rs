@@ -38,6 +38,8 @@ async fn guard_keeps_instances_available_while_most_lease_holders_are_silent() {
     let cluster = Cluster::start(3).await;
     let client = cluster.client();
     let holders = LeaseHolders::start(&cluster, "web", HOLDERS, TTL).await;
+    let minimum = format!("--min-available={ANSWERED_LEAST}");
+    cluster.run_ok(&["service", "set", "web", &minimum]).await;
     holders.pause(0..SILENT);
     let mut least = HOLDERS;
     eventually(SETTLED_WITHIN, "silent holders are suspect or lapsed", async || {

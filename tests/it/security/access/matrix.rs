@@ -164,7 +164,10 @@ async fn has_effect(admin: &Api, caller: &Caller, row: &Row) -> Result<bool, Str
     let before = position(admin).await;
     let Outcome { messages, error } = caller.call(row.method, &row.request).await;
     let after = position(admin).await;
-    if let Some((reason, message)) = error.filter(|(reason, _)| !REFUSALS.contains(&reason.as_str())) {
+    // A host appears to have no instances but the readable ones.
+    let is_hidden = |reason: &str| reason == "NOT_FOUND" && row.method.ends_with("SetHostAvailability");
+    let is_refusal = |reason: &str| REFUSALS.contains(&reason) || is_hidden(reason);
+    if let Some((reason, message)) = error.filter(|(reason, _)| !is_refusal(reason)) {
         return Err(format!("the request is wrong: {reason}: {message}"));
     }
     Ok(match &row.effect {

@@ -91,17 +91,3 @@ async fn metadata_may_only_contain_a_valid_token_that_can_only_read() {
     ads.subscribe(ENDPOINTS, &["web"]);
     assert_eq!(ads.accept().await.ports(), ["web"]);
 }
-
-#[tokio::test]
-async fn dismissal_needs_the_permission_for_each_spelling_of_the_service() {
-    let fixture = Fixture::enforcing("").await;
-    for service in ["web", "Work"] {
-        register(&fixture.admin(), service, 80, json!({})).await;
-    }
-    let token = fixture.token("team", &["operate default/W*"]).await;
-    let api = fixture.http().with_token(&token);
-    for (service, status) in [("WEB", 403), ("Work", 200)] {
-        let body = json!({"service": service, "address": "*"}).to_string();
-        assert_eq!(api.send("POST", "/v1/xds/dismiss", body).await.status, status);
-    }
-}

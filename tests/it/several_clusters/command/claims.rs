@@ -2,17 +2,12 @@
 
 use std::time::Duration;
 
-use quorate_model::{CopyChange, Filter, InstanceSpec, Origin, Weight};
-use quorate_proto::registry::{
-    WatchRequest,
-    watch_request::{self, subscribe},
-};
+use quorate_model::{CopyChange, InstanceSpec, Origin, Weight};
 use quorate_tests::{Cluster, Loopback, Process, SETTLED_WITHIN, ensure, eventually, id, parts, service};
 use rustix::process::Signal;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::{instances, metric, origin, pull, register, start, stop, wait_for_instances, wait_for_metric, words};
-use crate::grpc_api::wire::Api;
 
 #[tokio::test]
 async fn second_source_under_one_name_is_refused() {
@@ -126,36 +121,15 @@ async fn wrong_source_leaves_a_suspect_copy_to_the_first_source() {
 
 #[tokio::test]
 #[ignore = "long: mirrors"]
-async fn drain_names_a_stopped_mirror_until_it_returns_is_dismissed_or_removes_its_copies() {
-    let (source, target, other) = tokio::join!(
-        Box::pin(Cluster::start(3)),
-        Box::pin(Cluster::start(1)),
-        Box::pin(Cluster::start(1))
-    );
+async fn drain_waits_for_a_stopped_mirror_until_its_copies_have_lost_their_traffic() {
+    let (source, target) = tokio::join!(Cluster::start(1), Cluster::start(1));
     register(&source.client(), "web/1", 80).await;
-    let line = pull(&source, &target);
-    let _same_name = start(&other, "other", &pull(&source, &other), 1).await;
-    let drain = |timeout| ["drain", "web", "--id=1", "--wait", "--wait-timeout", timeout];
-    stop(start(&target, "first", &line, 1).await).await;
-    let output = source.run(&drain("5s")).await.exited_with(4).stdout;
-    for expected in ["1 laggard,", "mirror east", "is stopped or disconnected"] {
-        assert!(output.contains(expected), "{output}");
-    }
-    let label = output
-        .split([' ', '`'])
-        .find(|word| word.starts_with("mirror-"))
-        .unwrap();
-    source.run_ok(&["xds", "dismiss", "--address", label]).await;
-    source.run_ok(&drain("25s")).await;
-
-    let second = start(&target, "second", &line, 0).await;
-    source.run_ok(&drain("25s")).await;
-    stop(second).await;
-    source.run(&drain("1s")).await.exited_with(4);
-    quorate_tests::run(words(&format!("{line} --remove")))
-        .await
-        .exited_with(0);
-    source.run_ok(&drain("25s")).await;
+    register(&target.client(), "web/2", 81).await;
+    stop(start(&target, "mirror", &pull(&source, &target), 1).await).await;
+    let output = source.run_ok(&["drain", "web", "--id=1", "--wait"]).await;
+    assert!(output.contains("no longer waited for client mirror east"), "{output}");
+    let resolved = target.run_ok(&["resolve", "web"]).await;
+    assert!(!resolved.contains("east.1"), "{resolved}");
 }
 
 /// Writes a copy of `web/1` with the port 80 without a claim, as version 0.3.0 does. No source has its weight.
@@ -195,54 +169,4 @@ async fn upgraded_mirror_whose_instances_were_replaced_takes_over_when_the_copie
     write_unclaimed_copy(&target).await;
     let _mirror = Process::start(target.files(), "upgraded", words(&pull(&source, &target)));
     wait_for_instances(&target.client(), "web/east.2:81").await;
-}
-
-#[tokio::test]
-#[ignore = "long: mirrors"]
-async fn drain_names_a_mirror_whose_member_crashed_right_after_its_first_instances() {
-    for count in [1, 3] {
-        let source = Cluster::start(count).await;
-        register(&source.client(), "web/1", 80).await;
-        source.converge(SETTLED_WITHIN).await;
-        let member = source.member(count);
-        let watch = member.client().watch_namespace(Filter::default());
-        let mut watcher = watch.for_mirror(7_u64.try_into().ok(), None).open();
-        watcher.next().await.unwrap();
-        member.kill();
-        drop(watcher);
-        if count == 1 {
-            member.start();
-            member.wait_ready().await;
-        } else {
-            source.run_ok(&["member", "remove", &member.id().to_string()]).await;
-        }
-        let drain = ["drain", "web", "--id=1", "--wait", "--wait-timeout=5s"];
-        // Right after a removal, a barrier may name only the removed member.
-        eventually(SETTLED_WITHIN, "the drain names the mirror", async || {
-            let output = source.run(&drain).await.exited_with(4).stdout;
-            ensure(output.contains("mirror-000000"), format!("{count} members: {output}"))
-        })
-        .await;
-    }
-}
-
-#[tokio::test]
-#[ignore = "long: mirrors"]
-async fn member_that_cannot_record_a_new_mirror_refuses_it_with_the_cause() {
-    let source = Cluster::start(1).await;
-    std::fs::create_dir(source.member(1).data().join("snapshots/xds-rosters")).unwrap();
-    let request = Some(watch_request::Request::Subscribe(watch_request::Subscribe {
-        subscription_id: 1,
-        scope: Some(subscribe::Scope::All(subscribe::All {})),
-        mirror_id: 7,
-        ..Default::default()
-    }));
-    let api = Api::of(source.member(1)).await;
-    let mut updates = api.watch(futures::stream::iter([WatchRequest { request }])).await;
-    let _opened = updates.message().await.unwrap();
-    let first = format!("{:?}", timeout(SETTLED_WITHIN, updates.message()).await);
-    assert!(
-        first.contains("NOT_READY") && first.contains("cannot record the mirror"),
-        "{first}"
-    );
 }

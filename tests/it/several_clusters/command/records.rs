@@ -1,36 +1,11 @@
-//! The record of a mirror at its source: its permission, a new token, and a restore.
+//! A mirror at its source: a new token, a restore, and the other direction.
 
 use std::fs;
 
-use quorate_tests::{Cluster, SETTLED_WITHIN, run};
+use quorate_tests::{Cluster, SETTLED_WITHIN};
 
-use super::{instances, pull, register, secured_pair, start, stop, wait_for_instances, words};
+use super::{instances, pull, register, secured_pair, start, stop, wait_for_instances};
 use crate::deployment::backup::restore;
-
-#[tokio::test]
-#[ignore = "long: mirrors"]
-async fn stopped_mirror_of_a_reader_fails_the_waits_of_its_services_until_its_token_is_dismissed() {
-    let (source, target) = secured_pair().await;
-    register(&source.admin, "web/1", 80).await;
-    register(&source.admin, "web/2", 80).await;
-    source.administer(&["drain", "web", "--id=1"]).await;
-    let line = format!(
-        "mirror run east --from {} {}",
-        source.remote("reader"),
-        target.local("writer")
-    );
-    register(&source.admin, "db/1", 80).await;
-    source.administer(&["role", "set", "reader", "read default/web"]).await;
-    stop(start(&target.cluster, "mirror", &line, 1).await).await;
-    let drain = |service| ["drain", service, "--id=1", "--wait", "--wait-timeout=25s"];
-    source.administer(&drain("db")).await;
-    let failing = format!("drain web --id=1 --wait --wait-timeout=1s {}", source.local("admin"));
-    let output = run(words(&failing)).await.exited_with(4).stdout;
-    let label = output.split_whitespace().find(|word| word.starts_with("token-"));
-    let label = label.unwrap_or_else(|| panic!("no token in {output}"));
-    source.administer(&["xds", "dismiss", "--address", label]).await;
-    source.administer(&drain("web")).await;
-}
 
 #[tokio::test]
 #[ignore = "long: mirrors"]
@@ -52,7 +27,7 @@ async fn mirror_follows_the_rules_of_a_replaced_token() {
 
 #[tokio::test]
 #[ignore = "long: mirrors"]
-async fn restored_source_names_its_mirror_until_a_process_that_starts_at_once_has_taken_over() {
+async fn restored_source_waits_until_its_mirror_must_have_returned() {
     let (source, target) = tokio::join!(Cluster::start(1), Cluster::start(1));
     for instance in ["web/1", "web/2", "web/3"] {
         register(&source.client(), instance, 80).await;
@@ -72,8 +47,7 @@ async fn restored_source_names_its_mirror_until_a_process_that_starts_at_once_ha
     restored.member(1).wait_ready().await;
 
     let drain = |timeout| ["drain", "web", "--id=1", "--wait", "--wait-timeout", timeout];
-    let output = restored.run(&drain("2s")).await.exited_with(4).stdout;
-    assert!(output.contains("is stopped or disconnected"), "{output}");
+    restored.run(&drain("20s")).await.exited_with(4);
     stop(first).await;
     let _second = start(&target, "second", &pull(&restored, &target), 2).await;
     restored.run_ok(&drain("60s")).await;

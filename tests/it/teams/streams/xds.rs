@@ -68,8 +68,6 @@ async fn simultaneous_responses_stay_within_the_share_of_their_caller() {
     let connections = join_all((0..3).map(|_| site.native())).await;
     register(&connections[0], 1..101).await;
     let request = endpoints_request((1..400).map(|port| format!("a-web:{port}")).collect());
-    // The first xDS stream of a cluster waits for a write.
-    drop(open_stream(&site.native().await, ADS, &request).await);
     let opening = connections.iter().cycle().take(3 * STREAMS).map(async |api| {
         let mut body = begin_stream(api, ADS, &request).await;
         let frame = body.frame().await.unwrap().unwrap().into_data().unwrap();
@@ -121,7 +119,7 @@ async fn drain_waits_for_a_client_whose_names_were_refused() {
     let refusal = proxy.try_next().await.map(drop).unwrap_err();
     assert!(refusal.message().contains("request fewer"), "{refusal}");
     // Longer than a barrier waits for the clients that have closed their streams.
-    assert_drain_has_one_laggard(&api, 15_000).await;
+    assert_drain_has_one_laggard(&api, 8_000).await;
 }
 
 /// Envoy requests its clusters first, and has their endpoints from its earlier stream.
@@ -152,76 +150,5 @@ async fn drain_waits_for_a_client_whose_return_is_refused() {
         }
         open(&version).try_next().await.map(drop).unwrap_err();
         assert_drain_has_one_laggard(&api, 8_000).await;
-        let stored = fs::read_to_string(site.cluster.member(1).data().join("snapshots/xds-clients")).unwrap();
-        assert!(stored.contains("a-web"), "a restart would not wait for the service");
     }
-}
-
-/// Fills the memory for missing clients, and then lets the member refuse the only client of `a-web`.
-async fn refuse_beyond_the_memory_for_missing_clients() -> Site {
-    let mut environment = ProcessEnvironment::default();
-    (environment.variables).push(("QUORATE_WATCH_STREAMS_MAX".to_owned(), "20".into()));
-    let site = Site::start(environment, "a").await;
-    let (api, channel) = (site.native().await, wire::channel(site.cluster.member(1)).await);
-    register(&api, 1..3).await;
-    let open = |names: &[String], version: &str| {
-        let mut stream = Ads::new(channel.clone(), false, node("proxy", &[]), Some(&site.token));
-        stream.resume(CLUSTERS, names, &["a-db"], version);
-        stream
-    };
-    let (db, mut versions, mut streams) = (["a-db".to_owned()], Vec::new(), Vec::new());
-    for _ in 0..110 {
-        versions.push(open(&db, "").accept().await.version);
-    }
-    for _ in 0..20 {
-        let mut stream = open(&db, "");
-        drop(stream.try_next().await);
-        streams.push(stream);
-    }
-    let invented: Vec<_> = (0..9_900).map(|number| format!("a-{number:060}")).collect();
-    for version in &versions[1..] {
-        open(&invented, version).try_next().await.map(drop).unwrap_err();
-    }
-    open(&["a-web".to_owned()], &versions[0])
-        .try_next()
-        .await
-        .map(drop)
-        .unwrap_err();
-    site
-}
-
-#[tokio::test]
-#[ignore = "long: teams"]
-async fn drain_waits_for_a_refused_client_beyond_the_memory_for_missing_clients() {
-    let site = refuse_beyond_the_memory_for_missing_clients().await;
-    let api = site.native().await;
-    let line = "POST /v1/services/a-web/instances/1/drain?propagate.timeoutMs=8000".to_owned();
-    let drained = api.call((line, json!({}))).await;
-    assert_eq!(drained["propagation"]["laggardCount"], 1, "{drained}");
-    assert!(drained.to_string().contains("several"), "{drained}");
-
-    site.cluster.member(1).restart();
-    site.cluster.member(1).wait_ready().await;
-    let line = "POST /v1/services/a-web/instances/2/drain?propagate.timeoutMs=2000".to_owned();
-    let drained = site.native().await.call((line, json!({}))).await;
-    assert!(
-        drained.to_string().contains("several"),
-        "the summary was not stored: {drained}"
-    );
-}
-
-#[tokio::test]
-#[ignore = "long: teams"]
-async fn drain_after_a_crash_waits_for_a_refused_client_beyond_the_memory_for_missing_clients() {
-    let site = refuse_beyond_the_memory_for_missing_clients().await;
-    let member = site.cluster.member(1);
-    sleep(Duration::from_secs(2)).await;
-    member.kill();
-    // The client backs off meanwhile, so the wait has to outlast the wait for native watchers.
-    sleep(Duration::from_secs(10)).await;
-    member.start();
-    member.wait_ready().await;
-    let line = "POST /v1/services/a-web/instances/1/drain?propagate.timeoutMs=18000".to_owned();
-    let drained = site.native().await.call((line, json!({}))).await;
-    assert!(drained["propagation"]["laggardCount"].as_u64() > Some(0), "{drained}");
 }

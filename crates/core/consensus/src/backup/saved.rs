@@ -111,16 +111,6 @@ impl SavedState {
         self.state.feature_level()
     }
 
-    /// The mirrors and exports that copy from the cluster.
-    pub fn recorded_mirrors(&self) -> Vec<quorate_model::RecordedMirror> {
-        self.state.recorded_mirrors()
-    }
-
-    /// Whether the cluster has had an xDS client.
-    pub fn uses_xds(&self) -> bool {
-        self.state.uses_xds()
-    }
-
     /// Returns the summary of the file.
     pub fn summary(&self) -> SnapshotSummary {
         let term = self.header.raft.last_log.map_or(0, |last| last.term.get());

@@ -141,6 +141,17 @@ impl Consensus {
         self.health.has_late_voter.subscribe()
     }
 
+    /// Whether this member has heard from `member` within the last seconds, directly or through another member.
+    pub fn hears(&self, member: MemberId) -> bool {
+        member == self.identity.member_id || self.health.report_of(member).is_some()
+    }
+
+    /// The time since the last entry of earlier leaders, by the median clock of the voters. Absent in a new or restored
+    /// cluster.
+    pub fn since_earlier_leaders(&self) -> Option<Duration> {
+        self.wall_clock().since_earlier_leaders()
+    }
+
     /// Whether messages of any length pass between this member and `member`, in both directions.
     pub fn is_linked_with(&self, member: MemberId) -> bool {
         self.topology().link(self.identity.member_id, member) <= LinkState::EstablishedOnly

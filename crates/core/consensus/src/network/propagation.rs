@@ -9,11 +9,11 @@ use quorate_model::{
     keys::{KeyRange, KeyScope},
 };
 use quorate_proto::peer as pb;
-use quorate_watch::{Hub, LaggingSession, Rosters, WrittenScope};
+use quorate_watch::{LaggingSession, WrittenScope};
 use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
-use super::{channel, rosters, wire::Malformed};
+use super::{channel, wire::Malformed};
 use crate::handle::Consensus;
 
 /// Maximum number of sessions in a query: as many as a member has watch streams.
@@ -50,8 +50,10 @@ pub struct PropagationStatus {
     pub acknowledged: usize,
     /// Sessions of the query that have resumed at this member and acknowledged the revision.
     pub resumed: Vec<SessionId>,
-    /// Whether the list may lack sessions that disconnected from this member recently.
-    pub is_incomplete: bool,
+    /// Why clients that are not listed may still use the old state.
+    pub delay: Option<String>,
+    /// The time since the member restarted, and so forgot its clients. Absent in its first process.
+    pub restarted_ago: Option<Duration>,
 }
 
 /// Tracks the propagation of writes at this member. Implemented by the application.
@@ -91,13 +93,11 @@ impl Consensus {
 #[derive(Clone)]
 pub(super) struct PropagationService {
     handler: Arc<dyn PropagationHandler>,
-    rosters: Rosters,
 }
 
 impl PropagationService {
-    pub(super) fn new(handler: Arc<dyn PropagationHandler>, hub: &Hub) -> Self {
-        let rosters = Rosters::of(hub);
-        Self { handler, rosters }
+    pub(super) fn new(handler: Arc<dyn PropagationHandler>) -> Self {
+        Self { handler }
     }
 }
 
@@ -114,13 +114,6 @@ impl pb::propagation_server::Propagation for PropagationService {
         let time_left = Duration::from_millis(request.timeout_ms.into());
         let status = self.handler.await_propagation(query_from_wire(request)?, time_left);
         Ok(Response::new(status_to_wire(status.await)))
-    }
-
-    async fn read_roster(
-        &self,
-        request: Request<pb::ReadRosterRequest>,
-    ) -> Result<Response<pb::ReadRosterResponse>, Status> {
-        (rosters::respond(&self.rosters, request.into_inner()).await).map(Response::new)
     }
 }
 
@@ -209,7 +202,9 @@ fn status_to_wire(status: PropagationStatus) -> pb::AwaitResponse {
             .take(QUERIED_SESSIONS_MAX)
             .map(|session| session.get())
             .collect(),
-        unsure: status.is_incomplete,
+        unsure: status.delay.is_some(),
+        unsure_reason: status.delay.unwrap_or_default(),
+        restarted_ms_ago: status.restarted_ago.map(to_ms),
     }
 }
 
@@ -223,7 +218,8 @@ fn status_from_wire(message: pb::AwaitResponse) -> Result<PropagationStatus, Mal
         waiting: waiting.collect::<Result<_, _>>()?,
         acknowledged: usize::try_from(message.acknowledged).unwrap_or(usize::MAX),
         resumed: sessions(&message.gone_on)?,
-        is_incomplete: message.unsure,
+        delay: message.unsure.then_some(message.unsure_reason),
+        restarted_ago: message.restarted_ms_ago.map(Duration::from_millis),
     })
 }
 
@@ -237,12 +233,9 @@ fn waiting_to_wire(waiting: LaggingSession) -> pb::await_response::Waiting {
         session_id: waiting.session.map_or(0, SessionId::get),
         address,
         acknowledged_revision: waiting.acknowledged.get(),
-        connected: waiting.connected,
+        connected: waiting.remaining.is_none(),
+        remaining_ms: waiting.remaining.map_or(0, to_ms),
         rejection: waiting.rejection,
-        former_member_id: waiting.former_member.map_or(0, MemberId::get),
-        mirror: waiting.is_mirror,
-        mirror_token_id: waiting.mirror_token.map(quorate_model::TokenId::get),
-        long_missing: waiting.is_long_missing,
     }
 }
 
@@ -256,13 +249,13 @@ fn waiting_from_wire(message: pb::await_response::Waiting) -> Result<LaggingSess
         session: SessionId::try_from(message.session_id).ok(),
         address: message.address,
         acknowledged: Revision::new(message.acknowledged_revision),
-        connected: message.connected,
+        remaining: (!message.connected).then(|| Duration::from_millis(message.remaining_ms)),
         rejection: message.rejection,
-        former_member: message.former_member_id.try_into().ok(),
-        is_mirror: message.mirror,
-        mirror_token: message.mirror_token_id.and_then(|id| id.try_into().ok()),
-        is_long_missing: message.long_missing,
     })
+}
+
+fn to_ms(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 fn sessions(ids: &[u64]) -> Result<Vec<SessionId>, Malformed> {
@@ -289,15 +282,11 @@ mod tests {
         let names = (option::of("[a-z0-9-]{1,64}"), option::of(session()), "[0-9a-f:.]{0,64}");
         (names, any::<(u64, bool)>()).prop_map(|((client, session, address), (acknowledged, connected))| {
             LaggingSession {
-                former_member: (acknowledged % 3).try_into().ok(),
-                is_mirror: !connected,
-                mirror_token: (!connected).then_some(quorate_model::TokenId::from_random(7)),
-                is_long_missing: !connected,
                 client: client.map(|client| client.parse().unwrap()),
                 session,
                 address,
                 acknowledged: Revision::new(acknowledged),
-                connected,
+                remaining: (!connected).then_some(Duration::from_millis(acknowledged)),
                 rejection: connected.then(|| "invalid weight".to_owned()),
             }
         })
@@ -345,7 +334,8 @@ mod tests {
                     waiting,
                     acknowledged: acknowledged as usize,
                     resumed,
-                    is_incomplete,
+                    delay: is_incomplete.then(|| "caches".to_owned()),
+                    restarted_ago: applied.then_some(Duration::from_secs(3)),
                 },
             );
         let encode = |status: PropagationStatus| status_to_wire(status).encode_to_vec();
@@ -362,12 +352,8 @@ mod tests {
             session: Some(u64::MAX.try_into().unwrap()),
             address: "ü".repeat(ADDRESS_LEN_MAX),
             acknowledged: Revision::new(u64::MAX),
-            connected: true,
+            remaining: Some(Duration::from_secs(360)),
             rejection: None,
-            former_member: u64::MAX.try_into().ok(),
-            is_mirror: true,
-            mirror_token: Some(quorate_model::TokenId::from_random(u64::MAX)),
-            is_long_missing: true,
         };
         let status = PropagationStatus {
             applied: true,

@@ -91,7 +91,7 @@ pub fn peer_routes(
     let renewals = RenewalsServer::new(RenewalsService::new(renewals))
         .max_decoding_message_size(MESSAGE_LEN_MAX)
         .max_encoding_message_size(MESSAGE_LEN_MAX);
-    let propagation = PropagationServer::new(PropagationService::new(propagating, consensus.hub()))
+    let propagation = PropagationServer::new(PropagationService::new(propagating))
         .max_decoding_message_size(MESSAGE_LEN_MAX)
         .max_encoding_message_size(MESSAGE_LEN_MAX);
     let callers = CallersServer::new(CallersService(callers));

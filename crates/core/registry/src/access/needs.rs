@@ -224,6 +224,7 @@ pub(crate) fn target_of(command: &Command) -> String {
         | Command::ClaimMember { .. }
         | Command::ExpireOverrides
         | Command::LapseLeases { .. }
+        | Command::LapseRestoredLeases { .. }
         | Command::ReviveLeases { .. }
         | Command::PassTime
         | Command::RecordUse(_)

@@ -3,13 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use quorate_model::{
-    AnyOverrideTarget, Consistency, ExpiresAfter, FeatureLevel, MinAvailable, NamespaceName, OverrideSpec, PageRequest,
-    Permission, ServiceKey, ServiceName, ServiceSettings, SettingsPatch,
+    AnyOverrideTarget, Consistency, ExpiresAfter, FeatureLevel, MinAvailable, NamespaceName, OverrideSpec,
+    OverrideTarget, PageRequest, Permission, ServiceAction, ServiceKey, ServiceName, ServiceSettings, SettingsPatch,
 };
-use quorate_state::{Command, Effect, Outcome};
+use quorate_state::{Command, Effect, Outcome, Service, State};
 
 use super::reads::read_service;
-use crate::{CallerRegistry, Error, OverridePage, SettingsSet, WithHeader, route::Retry};
+use crate::{CallerRegistry, Error, Header, OverridePage, SettingsSet, WithHeader, route::Retry};
 
 impl CallerRegistry {
     /// Sets an override, and replaces the one with the same target. `force` overrules the minimums of services. Returns
@@ -36,6 +36,40 @@ impl CallerRegistry {
             Some(effect)
         })
         .await
+    }
+
+    /// Fails if a new override would match no instance: its target is probably mistyped, and the traffic would stay.
+    pub async fn require_match(&self, target: &AnyOverrideTarget, time_left: Duration) -> Result<(), Error> {
+        let permission = match target.service_key() {
+            Some(service) => Permission::Service(ServiceAction::Operate, service),
+            None => Permission::Namespace(ServiceAction::Operate, target.namespace().clone()),
+        };
+        let state = self.shared.consensus.view();
+        // The write refuses a caller without the permission.
+        if !self.grants(&state).allows(&permission.clone().into()) || matches(&state, target) {
+            return Ok(());
+        }
+        drop(state);
+        let current = self.read(permission, Consistency::Linearizable, time_left, |state, _| {
+            matches(state, target)
+        });
+        if current.await?.value {
+            return Ok(());
+        }
+        let problem = format!(
+            "no instance matches {target}: check the spelling and the namespace, or set the override in advance \
+             (`--in-advance`)"
+        );
+        Err(Error::NoMatch { problem })
+    }
+
+    /// The header of the current state of this member, for a barrier of a service without a write.
+    pub async fn current_header(&self, service: ServiceKey, time_left: Duration) -> Result<Header, Error> {
+        let permission = Permission::Service(ServiceAction::Operate, service);
+        Ok(self
+            .read(permission, Consistency::Stale, time_left, |_, _| ())
+            .await?
+            .header)
     }
 
     /// Clears an override. With `force`, minimums do not apply. Returns whether the override existed.
@@ -140,4 +174,23 @@ impl CallerRegistry {
         })
         .await
     }
+}
+
+/// Whether an override with this target exists, or would apply to an instance.
+fn matches(state: &State, target: &AnyOverrideTarget) -> bool {
+    let is_in_scope = |service: &&Arc<Service>| target.service().is_none_or(|name| service.key().service == *name);
+    let mut instances = state
+        .services(target.namespace())
+        .filter(is_in_scope)
+        .flat_map(|it| it.instances());
+    let applies = match target {
+        AnyOverrideTarget::InstanceOrZone(OverrideTarget::Disable { key } | OverrideTarget::Weight { key }) => {
+            state.instance(key).is_some()
+        }
+        AnyOverrideTarget::InstanceOrZone(OverrideTarget::ZoneOut { zone, .. }) => {
+            instances.any(|it| it.spec().locality().zone.as_ref() == Some(zone))
+        }
+        AnyOverrideTarget::Version(subject) => instances.any(|it| it.version() == Some(&subject.version)),
+    };
+    applies || (state.overrides_in(target.namespace(), target.service(), None)).any(|it| it.spec.target() == target)
 }

@@ -256,6 +256,7 @@ impl CallerRegistry {
         let value = if self.may_read_cluster() {
             let mut problems = self.shared.problems(&value);
             problems.extend(self.token_problems());
+            problems.extend(self.service_problems());
             let zones = self.shared.zone_survival(&value, &problems);
             NodeStatus {
                 problems,

@@ -3,11 +3,12 @@
 use std::{cell::LazyCell, rc::Rc, sync::Arc, time::Duration};
 
 use quorate_model::{
-    Consistency, InstanceKey, InstanceSearch, NamespaceName, PageRequest, Permission, ReadableServices,
+    Consistency, Instance, InstanceKey, InstanceSearch, NamespaceName, PageRequest, Permission, ReadableServices,
     ResolvedInstance, ServiceKey, ServiceName,
 };
 use quorate_state::{Service, State};
 
+use super::service_metrics::listed_from;
 use crate::{CallerRegistry, Error, NamespaceCounts, WithHeader};
 
 /// The instances that a search examines for one page: about a millisecond of work.
@@ -34,7 +35,8 @@ pub struct FoundInstances {
 // === impl CallerRegistry ===
 
 impl CallerRegistry {
-    /// Lists the namespaces with a service that the caller may read. The counts include only such services.
+    /// Lists the namespaces with a service that the caller may read, also one that has only settings. The counts include
+    /// only such services.
     pub async fn list_namespaces(
         &self,
         page: &PageRequest<NamespaceName>,
@@ -44,13 +46,19 @@ impl CallerRegistry {
         let size_max = self.shared.limits.page_size_max;
         self.read(Permission::Token, consistency, time_left, |state, grants| {
             let readable = grants.readable();
-            let mut services = readable_from(state, &readable, page.after.as_ref(), None).peekable();
+            let first = ServiceKey {
+                namespace: page.after.clone().unwrap_or_else(NamespaceName::lowest),
+                service: ServiceName::lowest(),
+            };
+            let mut services = listed_from(state, first)
+                .filter(|key| readable.contains(key))
+                .peekable();
             let namespaces = std::iter::from_fn(|| {
-                let name = services.peek()?.key().namespace.clone();
+                let name = services.peek()?.namespace.clone();
                 let mut counts = NamespaceCounts::default();
-                while let Some(service) = services.next_if(|service| service.key().namespace == name) {
+                while let Some(key) = services.next_if(|key| key.namespace == name) {
                     counts.services += 1;
-                    counts.instances += service.len();
+                    counts.instances += state.service(key).map_or(0, |service| service.len());
                 }
                 Some((name, counts))
             });
@@ -76,6 +84,44 @@ impl CallerRegistry {
         })
         .await
     }
+}
+
+/// The readable instances that are selected, with their effective states. Lets other tasks run during a long search.
+pub(super) async fn select(
+    state: &State,
+    readable: &ReadableServices,
+    is_selected: impl Fn(&Instance) -> bool,
+) -> Vec<ResolvedInstance> {
+    let (mut found, mut examined) = (Vec::new(), 0);
+    let mut next = Some(ServiceKey {
+        namespace: NamespaceName::lowest(),
+        service: ServiceName::lowest(),
+    });
+    while let Some(first) = next.take() {
+        for service in state
+            .services_from(first)
+            .filter(|service| readable.contains(service.key()))
+        {
+            if examined >= EXAMINED_MAX {
+                next = Some(service.key().clone());
+                break;
+            }
+            examined += service.len();
+            let states = LazyCell::new(|| state.effective_states(service.key()));
+            found.extend(
+                service
+                    .instances()
+                    .filter(|it| is_selected(it))
+                    .map(|instance| ResolvedInstance {
+                        standing: states.effective_state(instance),
+                        instance: Arc::clone(instance),
+                    }),
+            );
+        }
+        examined = 0;
+        tokio::task::yield_now().await;
+    }
+    found
 }
 
 /// The readable services in the order of their keys, from the given namespace and service on.

@@ -124,7 +124,7 @@ impl CallerRegistry {
 }
 
 /// The services with instances or settings from `first` on, in order.
-fn listed_from(state: &State, first: ServiceKey) -> impl Iterator<Item = &ServiceKey> {
+pub(super) fn listed_from(state: &State, first: ServiceKey) -> impl Iterator<Item = &ServiceKey> {
     let mut registered = state.services_from(first.clone()).map(|it| it.key()).peekable();
     let mut configured = state.configured_services_from(first).peekable();
     iter::from_fn(move || {

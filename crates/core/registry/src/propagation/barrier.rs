@@ -1,16 +1,17 @@
 //! Queries all members in rounds, until they have applied a write or the wait times out.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use quorate_consensus::{PropagationQuery, PropagationStatus};
-use quorate_model::{Clock, MemberId};
+use quorate_model::{Clock, MemberId, client_bounds};
 use quorate_net::Backoff;
+use quorate_watch::WrittenScope;
 use tokio::time::{sleep, timeout};
 
 use super::{
-    ConsensusApi, Deadline, LocalProgress, Propagation, PropagationPeers, WatchSessions, progress::PropagationProgress,
-    recent_members::RecentMembers,
+    ConsensusApi, Deadline, LocalProgress, Propagation, PropagationPeers, WatchSessions, contacts::Contacts,
+    progress::PropagationProgress, progress::seconds,
 };
 use crate::{CallerKey, FairQueue, TaskPolicy, Tasks};
 
@@ -32,9 +33,8 @@ const MARGIN_SHARE: u32 = 10;
 /// The upper limit of that margin.
 const MARGIN_MAX: Duration = Duration::from_millis(500);
 
-/// The interval at which the members are recorded while there are no queries. It limits the accuracy of the time since
-/// a removal.
-const MEMBERS_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval at which contacts and revisions are recorded. A barrier may wait longer than a bound by this time.
+const TICK: Duration = Duration::from_secs(1);
 
 /// Waits for the propagation of writes. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -44,8 +44,7 @@ pub(crate) struct PropagationBarrier<P, Q, S> {
     clock: Arc<dyn Clock>,
     /// Limits the concurrent rounds.
     rounds: Arc<FairQueue>,
-    recent_members: Arc<RecentMembers>,
-    skips_long_missing: bool,
+    contacts: Arc<Contacts>,
 }
 
 // === impl PropagationBarrier ===
@@ -58,33 +57,26 @@ impl<P: PropagationPeers, Q: ConsensusApi, S: WatchSessions> PropagationBarrier<
             local,
             clock,
             rounds: Arc::new(FairQueue::with_reserve_above(writes_max)),
-            recent_members: Arc::default(),
-            skips_long_missing: false,
+            contacts: Arc::default(),
         }
     }
 
-    /// See [`quorate_model::Propagate::skipping_long_missing`].
-    pub(crate) fn skipping_long_missing(&self, skips: bool) -> Self {
-        Self {
-            skips_long_missing: skips,
-            ..self.clone()
-        }
-    }
-
-    /// Starts the task that records the members, so that recently removed ones are known.
+    /// Starts the task that records contacts and revisions.
     pub(crate) fn start(&self, tasks: &Tasks) {
         let barrier = self.clone();
-        tasks.spawn("recent-members", TaskPolicy::Essential, async move {
+        tasks.spawn("propagation-clock", TaskPolicy::Essential, async move {
             loop {
-                barrier.members();
-                sleep(MEMBERS_INTERVAL).await;
+                barrier.silences();
+                barrier.local.tick();
+                sleep(TICK).await;
             }
         });
     }
 
-    /// The members, and recently removed ones: their watchers may still use their old state.
-    fn members(&self) -> Vec<MemberId> {
-        self.recent_members.update(&self.peers.members(), self.clock.now())
+    /// How long each member has been silent. The clients of a removed member may still use its last state.
+    fn silences(&self) -> BTreeMap<MemberId, Duration> {
+        let retention = self.local.longest_bound() + ROUND_TIME_MAX + TICK;
+        self.contacts.update(&self.peers.members(), self.clock.now(), retention)
     }
 
     /// The propagation of writes on this member.
@@ -102,8 +94,12 @@ impl<P: PropagationPeers, Q: ConsensusApi, S: WatchSessions> PropagationBarrier<
     ) -> Propagation {
         let margin = (time_left / MARGIN_SHARE).min(MARGIN_MAX);
         let deadline = Deadline::after(Arc::clone(&self.clock), wait.min(time_left.saturating_sub(margin)));
-        let mut progress = PropagationProgress::new(write.revision);
-        progress.set_members(self.members());
+        let bound = match write.scope {
+            WrittenScope::Services(_) | WrittenScope::Copies(_) => self.local.longest_bound(),
+            WrittenScope::Keys(_) => client_bounds::WATCHER,
+        };
+        let mut progress = PropagationProgress::new(write.revision, bound);
+        progress.set_members(&self.silences());
         if deadline.left().is_err() {
             return progress.into_result();
         }
@@ -117,7 +113,7 @@ impl<P: PropagationPeers, Q: ConsensusApi, S: WatchSessions> PropagationBarrier<
             self.run_round(write, &mut progress, round_times.next_delay(), left)
                 .await;
             drop(permit);
-            progress.set_members(self.members());
+            progress.set_members(&self.silences());
             if progress.is_complete() || deadline.wait_for(pauses.wait()).await.is_err() {
                 break;
             }
@@ -144,17 +140,27 @@ impl<P: PropagationPeers, Q: ConsensusApi, S: WatchSessions> PropagationBarrier<
             async move { (member, result.await) }
         });
         for (member, mut result) in join_all(queries).await {
-            // A member that has seen the client more recently still reports it.
-            if self.skips_long_missing
-                && let Ok(status) = &mut result
+            if let Ok(status) = &mut result
+                && let Some(left) = self.left_after_restart(member, status, progress.bound())
             {
-                status.waiting.retain(|session| !session.is_long_missing);
+                let problem = "the member has restarted, and waits for its earlier clients to reconnect";
+                status.delay = Some(format!("{problem}, for another {} s", seconds(left)));
             }
             // The last round may have only milliseconds: its failure must not replace the cause that a member has named.
             if result.is_ok() || network_time == NETWORK_TIME_MAX || !progress.has_responded(member) {
                 progress.record(member, result);
             }
         }
+    }
+
+    /// How long the clients of an earlier process of a member can still use the old state.
+    fn left_after_restart(&self, member: MemberId, status: &PropagationStatus, bound: Duration) -> Option<Duration> {
+        let (ago, now) = (status.restarted_ago?, self.clock.now());
+        let silence = match now.checked_sub(ago) {
+            Some(restarted_at) => now.saturating_sub(self.contacts.before_restart(member, restarted_at, TICK)),
+            None => ago,
+        };
+        bound.checked_sub(silence)
     }
 
     async fn query_member(

@@ -3,13 +3,19 @@
 use std::{sync::Arc, time::Duration};
 
 use quorate_consensus::{PropagationQuery, PropagationStatus};
-use quorate_model::{Clock, FeatureLevel, LogIndex};
+use quorate_model::{Clock, LogIndex, WatchScope};
+use quorate_watch::WrittenScope;
 use tokio::{
     sync::watch,
     time::{sleep, timeout},
 };
 
-use super::{AckStatus, ConsensusApi, Deadline, WatchSessions};
+use super::{
+    AckStatus, ConsensusApi, Deadline, LaggingSession, WatchSessions,
+    caches::Caches,
+    client_bound::ClientBound,
+    progress::{SESSIONS_UNKNOWN, seconds},
+};
 
 /// The minimum time between two checks of the sessions: thousands of them acknowledge a write at once, and a check
 /// reads all of them.
@@ -24,6 +30,8 @@ pub(crate) struct LocalProgress<Q, S> {
     consensus: Q,
     sessions: S,
     clock: Arc<dyn Clock>,
+    caches: Arc<Caches>,
+    client_bound: Arc<ClientBound>,
 }
 
 // === impl LocalProgress ===
@@ -34,7 +42,29 @@ impl<Q: ConsensusApi, S: WatchSessions> LocalProgress<Q, S> {
             consensus,
             sessions,
             clock,
+            caches: Arc::default(),
+            client_bound: Arc::default(),
         }
+    }
+
+    pub(super) fn caches(&self) -> &Caches {
+        &self.caches
+    }
+
+    pub(crate) fn client_bound(&self) -> &ClientBound {
+        &self.client_bound
+    }
+
+    /// The longest bound of the kinds of client that the cluster has had.
+    pub(super) fn longest_bound(&self) -> Duration {
+        self.client_bound.of_cluster(&self.consensus.view())
+    }
+
+    /// Runs every second.
+    pub(super) fn tick(&self) {
+        // The order matters: the revision is applied at that time.
+        let applied = self.consensus.view().revision();
+        self.caches.tick(applied, self.clock.now());
     }
 
     /// Waits until the sessions of this member have acknowledged a write, for `time_left` at most, and returns the
@@ -53,22 +83,42 @@ impl<Q: ConsensusApi, S: WatchSessions> LocalProgress<Q, S> {
         loop {
             changes.mark_unchanged();
             let started_at = self.clock.now();
-            let mut ack_status = self
+            let ack_status = self
                 .sessions
                 .progress(&query.scope, query.revision, &query.waiting_elsewhere);
             let duration = self.clock.now().saturating_sub(started_at);
-            if is_last || !ack_status.lagging.iter().any(|session| session.connected) {
+            if is_last || !ack_status.lagging.iter().any(LaggingSession::is_connected) {
                 if !ack_status.applied_in.is_zero() {
                     sleep(ack_status.applied_in).await;
                 }
-                // A mirror may be at a member of an earlier release, which does not report its acknowledgements.
-                if self.consensus.view().feature_level() < FeatureLevel::TRAFFIC {
-                    ack_status.lagging.retain(|session| !session.is_mirror);
-                }
-                return status(ack_status);
+                return self.status(query, ack_status);
             }
             let delay = CHECK_INTERVAL_MIN.max(duration * PAUSE_PER_CHECK_TIME);
             is_last = deadline.wait_for(next_change(&mut changes, delay)).await.is_err();
+        }
+    }
+
+    fn status(&self, query: &PropagationQuery, sessions: AckStatus) -> PropagationStatus {
+        let longest = |scope: &WatchScope| self.caches.longest(scope, query.revision, self.clock.now());
+        let cached = match &query.scope {
+            WrittenScope::Services(scope) => longest(scope),
+            WrittenScope::Copies(service) => longest(&WatchScope::Service(service.clone())),
+            WrittenScope::Keys(_) => None,
+        };
+        let cached = cached.map(|(cache, left)| {
+            format!(
+                "clients of {} may have the old state in their caches for another {} s",
+                cache.api,
+                seconds(left)
+            )
+        });
+        PropagationStatus {
+            applied: true,
+            waiting: sessions.lagging,
+            acknowledged: sessions.acknowledged,
+            resumed: sessions.resumed,
+            delay: cached.or_else(|| sessions.may_be_incomplete.then(|| SESSIONS_UNKNOWN.to_owned())),
+            restarted_ago: sessions.restarted_ago,
         }
     }
 
@@ -98,21 +148,4 @@ async fn next_change(changes: &mut watch::Receiver<u64>, delay: Duration) {
         std::future::pending::<()>().await;
     }
     sleep(delay).await;
-}
-
-fn status(sessions: AckStatus) -> PropagationStatus {
-    let AckStatus {
-        lagging,
-        acknowledged,
-        resumed,
-        may_be_incomplete,
-        applied_in: _,
-    } = sessions;
-    PropagationStatus {
-        applied: true,
-        waiting: lagging,
-        acknowledged,
-        resumed,
-        is_incomplete: may_be_incomplete,
-    }
 }

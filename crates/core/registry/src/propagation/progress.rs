@@ -1,10 +1,13 @@
 //! The progress of the propagation of a write, for each member.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use quorate_consensus::PropagationStatus;
 use quorate_model::{MemberId, Revision, SessionId};
-use quorate_watch::{LaggingSession, Mirror};
+use quorate_watch::LaggingSession;
 
 use super::{Laggard, Propagation};
 
@@ -12,15 +15,20 @@ use super::{Laggard, Propagation};
 const LISTED_MAX: usize = 10_000;
 
 /// The problem of a member that has applied the write, but does not know all of its watchers.
-const SESSIONS_UNKNOWN: &str = "the member may not know all of its recent watchers: it has restarted, and clients \
-                                may not have reconnected yet (xDS clients back off for up to 300 s after an outage), or \
-                                too many streams disconnected at once";
+pub(super) const SESSIONS_UNKNOWN: &str =
+    "the member does not know all of its recent watchers: it has restarted, or too many streams disconnected at once";
 
 /// The progress of the propagation of a write.
 #[derive(Debug)]
 pub(super) struct PropagationProgress {
     revision: Revision,
+    /// How long a silent member is waited for.
+    bound: Duration,
     members: BTreeMap<MemberId, MemberReport>,
+    /// The members that have been silent for longer, each with that time.
+    silent: BTreeMap<MemberId, Duration>,
+    /// The disconnected sessions that their members have stopped reporting: at most [`LISTED_MAX`].
+    expired: Vec<(MemberId, LaggingSession)>,
     /// Sessions that had not acknowledged the write at one member, and did so at another.
     resumed: BTreeSet<SessionId>,
 }
@@ -32,39 +40,48 @@ struct MemberReport {
     last_response: Option<PropagationStatus>,
     /// The reason why the member has to be queried again.
     problem: Option<String>,
+    silence: Duration,
 }
 
-/// Whether the session stands for the xDS clients that a removed member could not report.
-fn is_unknown(session: &LaggingSession) -> bool {
-    session.former_member.is_some() && session.session.is_none()
+/// A time in whole seconds, rounded up.
+pub(super) fn seconds(time: Duration) -> u128 {
+    time.as_millis().div_ceil(1_000)
 }
 
 // === impl PropagationProgress ===
 
 impl PropagationProgress {
-    pub(super) fn new(revision: Revision) -> Self {
+    pub(super) fn new(revision: Revision, bound: Duration) -> Self {
         Self {
             revision,
+            bound,
             members: BTreeMap::new(),
+            silent: BTreeMap::new(),
+            expired: Vec::new(),
             resumed: BTreeSet::new(),
         }
     }
 
-    /// Adds new members, and removes those that do not count any more.
-    pub(super) fn set_members(&mut self, members: Vec<MemberId>) {
-        let count = self.members.len();
-        self.members.retain(|member, _| members.contains(member));
-        // Responses from before a removal lack the xDS clients of the removed member.
-        if self.members.len() < count {
-            for report in self.members.values_mut().filter(|report| report.problem.is_none()) {
-                report.problem = Some("the member was not queried again after the removal of a member".to_owned());
+    pub(super) fn bound(&self) -> Duration {
+        self.bound
+    }
+
+    /// Sets the members, each with the time for which it has been silent.
+    pub(super) fn set_members(&mut self, silences: &BTreeMap<MemberId, Duration>) {
+        self.members.retain(|member, _| silences.contains_key(member));
+        for (member, silence) in silences {
+            if *silence > self.bound && !self.has_applied(*member) {
+                self.members.remove(member);
+                self.silent.insert(*member, *silence);
+                continue;
             }
-        }
-        for member in members {
-            self.members.entry(member).or_insert_with(|| MemberReport {
+            self.silent.remove(member);
+            let report = self.members.entry(*member).or_insert_with(|| MemberReport {
                 last_response: None,
                 problem: Some("the member was not queried: there was no time".to_owned()),
+                silence: Duration::ZERO,
             });
+            report.silence = *silence;
         }
     }
 
@@ -77,10 +94,21 @@ impl PropagationProgress {
         match result {
             Ok(status) if status.applied => {
                 self.resumed.extend(status.resumed.iter().copied());
-                *report = MemberReport {
-                    problem: status.is_incomplete.then(|| SESSIONS_UNKNOWN.to_owned()),
-                    last_response: Some(status),
+                let key = |session: &LaggingSession| (session.session, session.address.clone());
+                let reported: BTreeSet<_> = status.waiting.iter().map(key).collect();
+                let earlier = report.waiting_sessions();
+                let expired = earlier.filter(|it| !it.is_connected() && !reported.contains(&key(it)));
+                self.expired.extend(expired.map(|session| (member, session.clone())));
+                self.expired.truncate(LISTED_MAX);
+                let named = |delay: &String| {
+                    if delay.is_empty() {
+                        SESSIONS_UNKNOWN.to_owned()
+                    } else {
+                        delay.clone()
+                    }
                 };
+                report.problem = status.delay.as_ref().map(named);
+                report.last_response = Some(status);
             }
             Ok(_) => report.problem = Some(format!("the member has not applied revision {}", self.revision)),
             // The member was queried only for sessions of other members.
@@ -128,42 +156,54 @@ impl PropagationProgress {
     pub(super) fn into_result(self) -> Propagation {
         // A disconnected session that has resumed at another member is reported there only.
         let waiting = self.members.values().flat_map(MemberReport::waiting_sessions);
-        let connected = waiting.filter(|session| session.connected && !self.has_resumed(session));
-        let (elsewhere, names): (BTreeSet<_>, BTreeSet<_>) = connected.map(|it| (it.session, &it.client)).unzip();
-        let is_elsewhere = |session: &LaggingSession| {
-            (session.is_mirror && names.contains(&session.client))
-                || (!session.connected && session.session.is_some() && elsewhere.contains(&session.session))
+        let connected = waiting.filter(|session| session.is_connected() && !self.has_resumed(session));
+        let elsewhere: BTreeSet<_> = connected.filter_map(|it| it.session).collect();
+        let is_elsewhere =
+            |it: &LaggingSession| !it.is_connected() && it.session.is_some_and(|id| elsewhere.contains(&id));
+        let mut propagation = Propagation {
+            skipped: self.skipped(),
+            ..Propagation::default()
         };
-        let (mut propagation, mut missing) = (Propagation::default(), BTreeSet::new());
         for (member, report) in &self.members {
             propagation.acknowledged += report.last_response.as_ref().map_or(0, |status| status.acknowledged);
-            if let Some(problem) = &report.problem {
+            if let Some(mut problem) = report.problem.clone() {
+                if !report.silence.is_zero() {
+                    let left = seconds(self.bound.saturating_sub(report.silence));
+                    problem = format!("{problem}; its clients may need another {left} s to notice that and reconnect");
+                }
                 propagation.add_laggard(|| Laggard {
                     member: *member,
                     session: None,
-                    problem: problem.clone(),
+                    problem,
                 });
             }
-            let waiting = report
+            for session in report
                 .waiting_sessions()
-                .filter(|session| !self.has_resumed(session) && !is_elsewhere(session))
-                // All members report the clients of a removed member, and several may have recorded a mirror.
-                .filter(|session| {
-                    let member = session.former_member.filter(|_| !session.is_mirror);
-                    session.former_member.is_none() || missing.insert((member, session.session))
-                });
-            for session in waiting {
+                .filter(|it| !self.has_resumed(it) && !is_elsewhere(it))
+            {
                 propagation.add_laggard(|| Laggard {
-                    member: session.former_member.unwrap_or(*member),
-                    session: (!is_unknown(session)).then(|| LaggingSession {
-                        session: session.session.filter(|_| !session.is_mirror),
-                        ..session.clone()
-                    }),
+                    member: *member,
+                    session: Some(session.clone()),
                     problem: self.problem_of(session),
                 });
             }
         }
         propagation
+    }
+
+    fn skipped(&self) -> Vec<Laggard> {
+        let members = self.silent.iter().map(|(member, silence)| Laggard {
+            member: *member,
+            session: None,
+            problem: format!("the member has been silent for {} s", silence.as_secs()),
+        });
+        let expired = self.expired.iter().filter(|(_, session)| !self.has_resumed(session));
+        let sessions = expired.map(|(member, session)| Laggard {
+            member: *member,
+            session: Some(session.clone()),
+            problem: "the client has disconnected, and has not returned in time".to_owned(),
+        });
+        members.chain(sessions).take(LISTED_MAX).collect()
     }
 
     fn has_applied(&self, member: MemberId) -> bool {
@@ -179,34 +219,12 @@ impl PropagationProgress {
 
     fn problem_of(&self, session: &LaggingSession) -> String {
         let revision = self.revision;
-        if is_unknown(session) {
-            format!(
-                "a removed member, or one from before a restore, had the address {0}, and may have left xDS clients that \
-                 no member knows: once that earlier process has ended and its clients have moved, run `quorate xds \
-                 dismiss --address {0}`",
-                session.address
-            )
-        } else if let Some(id) = session.session.filter(|_| session.is_mirror) {
-            let label = session.mirror_token.map(Mirror::token_label);
-            let of_token = label.map(|label| format!("; the address {label} selects all those of its token"));
-            format!(
-                "the mirror or export is stopped or disconnected, and its copies may still get traffic: start it, or \
-                 remove its copies and run `quorate xds dismiss --address {}`; if it is current or its copies are \
-                 gone, only dismiss it{}",
-                Mirror::label(id),
-                of_token.unwrap_or_default()
-            )
-        } else if session.former_member.is_some() {
-            "the xDS client has fallen silent, lost its member or reached a limit, and may still call its last \
-             endpoints: restart the client if it still runs, and then run `quorate xds dismiss --address` with its \
-             address"
-                .to_owned()
-        } else if let Some(message) = &session.rejection {
+        if let Some(message) = &session.rejection {
             format!("the xDS client has not applied revision {revision}, and has rejected a response: {message}")
-        } else if session.connected {
-            format!("the session has not acknowledged revision {revision}")
+        } else if let Some(left) = session.remaining.map(seconds) {
+            format!("the session disconnected before it acknowledged revision {revision}, and has {left} s to resume")
         } else {
-            format!("the session disconnected before it acknowledged revision {revision}, and has not resumed")
+            format!("the session has not acknowledged revision {revision}")
         }
     }
 }
@@ -221,7 +239,29 @@ impl MemberReport {
 
 // === impl Propagation ===
 
+impl Extend<Laggard> for Propagation {
+    fn extend<I: IntoIterator<Item = Laggard>>(&mut self, laggards: I) {
+        for laggard in laggards {
+            self.add_laggard(|| laggard);
+        }
+    }
+}
+
 impl Propagation {
+    /// Adds the result of the barrier of another scope. A member that both name is listed once.
+    pub fn merge(&mut self, mut other: Self) {
+        let is_named = |list: &[Laggard], new: &Laggard| {
+            new.session.is_none() && list.iter().any(|it| it.session.is_none() && it.member == new.member)
+        };
+        self.laggard_count += other.laggard_count - other.laggards.len();
+        other.laggards.retain(|new| !is_named(&self.laggards, new));
+        other.skipped.retain(|new| !is_named(&self.skipped, new));
+        self.extend(other.laggards);
+        self.skipped.extend(other.skipped);
+        self.skipped.truncate(LISTED_MAX);
+        self.acknowledged += other.acknowledged;
+    }
+
     fn add_laggard(&mut self, laggard: impl FnOnce() -> Laggard) {
         self.laggard_count += 1;
         if self.laggards.len() < LISTED_MAX {

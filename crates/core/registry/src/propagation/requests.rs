@@ -4,10 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
 use quorate_consensus::{PropagationHandler, PropagationQuery};
-use quorate_model::{AnyOverrideTarget, OverrideTarget, Propagate, WatchScope};
+use quorate_model::{AnyOverrideTarget, NamespaceName, OverrideTarget, Propagate, ServiceKey, WatchScope};
 use quorate_watch::WrittenScope;
 
-use crate::{CallerRegistry, Header, Propagation, Registry, propagation::PropagationService};
+use crate::{Cache, CallerRegistry, Header, Propagation, Registry, propagation::PropagationService};
 
 // === impl Registry ===
 
@@ -53,9 +53,42 @@ impl CallerRegistry {
             revision: written.revision,
             waiting_elsewhere: Vec::new(),
         };
-        let barrier = self.shared.propagation.skipping_long_missing(wait.skips_long_missing());
+        let barrier = &self.shared.propagation;
         barrier
             .wait(self.caller_key(), &write, wait.as_duration(), time_left)
             .await
+    }
+
+    /// Records that the caller caches the instances of a service, so that writes wait for that cache.
+    pub fn record_cached(&self, service: &ServiceKey, cache: Cache) {
+        let local = self.shared.propagation.local();
+        let exists = || self.shared.consensus.view().service(service).is_some();
+        local
+            .caches()
+            .add_service(service, cache, self.shared.clock.now(), exists);
+        local.client_bound().add(cache.time);
+    }
+
+    /// The same for the readable services that have this name in any letter case.
+    pub fn record_cached_in_any_case(&self, service: &ServiceKey, cache: Cache) {
+        let state = self.shared.consensus.view();
+        let readable = self.grants(&state).readable();
+        for found in state.services_in_any_case(&service.namespace, &service.service) {
+            if readable.contains(found.key()) {
+                self.record_cached(found.key(), cache);
+            }
+        }
+    }
+
+    /// The same for all readable services of a namespace.
+    pub fn record_cached_namespace(&self, namespace: &NamespaceName, cache: Cache) {
+        let local = self.shared.propagation.local();
+        let readable = self.grants(&self.shared.consensus.view()).readable();
+        if readable.reaches(namespace) {
+            local
+                .caches()
+                .add_namespace((namespace.clone(), readable), cache, self.shared.clock.now());
+            local.client_bound().add(cache.time);
+        }
     }
 }

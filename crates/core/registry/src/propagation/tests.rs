@@ -9,7 +9,7 @@ use std::{
 };
 
 use quorate_consensus::PropagationHandler as _;
-use quorate_model::{Epoch, ServiceKey, WatchScope};
+use quorate_model::{Epoch, ServiceKey, WatchScope, client_bounds};
 use tokio::time::{Instant, sleep};
 
 use super::*;
@@ -33,6 +33,7 @@ struct FakeSessions {
     progress_requests: Arc<Mutex<Vec<Revision>>>,
     reached: Arc<watch::Sender<Revision>>,
     is_incomplete: Arc<AtomicBool>,
+    restarted_at: Arc<Mutex<Option<Instant>>>,
 }
 
 /// The reaction of a member to queries.
@@ -69,6 +70,7 @@ impl FakeSessions {
             progress_requests: Arc::default(),
             reached: Arc::new(watch::Sender::new(Revision::new(REVISION))),
             is_incomplete: Arc::default(),
+            restarted_at: Arc::default(),
         }
     }
 
@@ -79,12 +81,8 @@ impl FakeSessions {
             session: session.try_into().ok(),
             address: format!("10.0.0.1:{session}"),
             acknowledged: Revision::new(REVISION - 1),
-            connected: true,
+            remaining: None,
             rejection: None,
-            former_member: None,
-            is_mirror: false,
-            mirror_token: None,
-            is_long_missing: false,
         };
         self.change(|all| all.push((scope(), waiting)));
     }
@@ -94,7 +92,7 @@ impl FakeSessions {
     }
 
     fn disconnect(&self, session: u64) {
-        self.with(session, |waiting| waiting.connected = false);
+        self.with(session, |waiting| waiting.remaining = Some(WAIT));
     }
 
     fn with(&self, session: u64, action: impl FnOnce(&mut LaggingSession)) {
@@ -141,6 +139,7 @@ impl WatchSessions for FakeSessions {
             lagging: waiting,
             may_be_incomplete: self.is_incomplete.load(Ordering::Relaxed),
             applied_in: Duration::ZERO,
+            restarted_ago: self.restarted_at.lock().unwrap().map(|at| at.elapsed()),
         }
     }
 
@@ -219,8 +218,12 @@ impl PropagationPeers for FakePeers {
         member(1)
     }
 
-    fn members(&self) -> Vec<MemberId> {
-        self.members.lock().unwrap().keys().copied().collect()
+    fn members(&self) -> Vec<(MemberId, bool)> {
+        let members = self.members.lock().unwrap();
+        members
+            .iter()
+            .map(|(id, it)| (*id, it.reaction == Reaction::Responds))
+            .collect()
     }
 
     async fn query(
@@ -323,7 +326,7 @@ async fn session_that_does_not_acknowledge_is_listed() {
     assert_eq!(laggards_of(&propagation), [(2, 7)]);
     assert_eq!(propagation.acknowledged, 29);
     let waiting = propagation.laggards[0].session.as_ref().unwrap();
-    assert!(waiting.connected);
+    assert_eq!(waiting.remaining, None);
     assert_eq!(waiting.acknowledged, Revision::new(REVISION - 1));
     assert!((9_000..=10_050).contains(&elapsed.as_millis()), "{elapsed:?}");
 }
@@ -400,7 +403,7 @@ async fn session_that_disconnects_for_good_is_listed() {
     peers.sessions(2).disconnect(9);
     let (propagation, _) = peers.wait(WAIT, LONG).await;
     assert_eq!(laggards_of(&propagation), [(2, 9)]);
-    assert!(!propagation.laggards[0].session.as_ref().unwrap().connected);
+    assert!(propagation.laggards[0].session.as_ref().unwrap().remaining.is_some());
 }
 
 #[tokio::test(start_paused = true)]
@@ -505,6 +508,52 @@ async fn removed_member_is_listed_until_its_watchers_must_have_noticed() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn silent_member_is_waited_for_until_the_longest_bound_and_then_named() {
+    for bound in [client_bounds::WATCHER, client_bounds::CONSUL] {
+        let peers = FakePeers::new(3);
+        let barrier = peers.barrier(1);
+        barrier.local().client_bound().add(bound);
+        peers.react(3, Reaction::Hangs);
+        for expected in [bound, Duration::ZERO] {
+            let started_at = Instant::now();
+            let propagation = barrier.wait(CALLER, &query(), LONG, LONG).await;
+            assert!((expected..expected + Duration::from_secs(3)).contains(&started_at.elapsed()));
+            assert_eq!(laggards_of(&propagation), []);
+            assert!(matches!(&propagation.skipped[..], [only] if only.member == member(3)));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn restarted_member_is_waited_for_from_the_last_contact_before_its_restart() {
+    let peers = FakePeers::new(2);
+    let barrier = peers.barrier(1);
+    barrier.local().client_bound().add(client_bounds::CONSUL);
+    peers.react(2, Reaction::Refuses);
+    peers.later(30_000, |peers| {
+        *peers.sessions(2).restarted_at.lock().unwrap() = Some(Instant::now());
+        peers.react(2, Reaction::Responds);
+    });
+    let started_at = Instant::now();
+    let propagation = barrier.wait(CALLER, &query(), LONG, LONG).await;
+    assert_eq!(
+        (propagation, started_at.elapsed().as_secs()),
+        (Propagation::default(), 40)
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn success_names_a_session_that_has_not_returned_within_its_bound() {
+    let peers = FakePeers::new(2);
+    peers.sessions(2).watch(7);
+    peers.sessions(2).disconnect(7);
+    peers.later(3_000, |peers| peers.sessions(2).change(Vec::clear));
+    let (propagation, _) = peers.wait(WAIT, LONG).await;
+    assert_eq!(laggards_of(&propagation), []);
+    assert!(matches!(&propagation.skipped[..], [only] if only.session.is_some()));
+}
+
+#[tokio::test(start_paused = true)]
 async fn result_is_returned_before_the_deadline_of_the_request() {
     let peers = FakePeers::new(3);
     peers.react(2, Reaction::Hangs);
@@ -565,22 +614,6 @@ async fn timeout_of_a_short_last_round_adds_no_laggard() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn wait_that_spans_a_removal_names_a_client_of_the_removed_member_once() {
-    let peers = FakePeers::new(3);
-    peers.react(3, Reaction::Hangs);
-    peers.later(2_000, |peers| {
-        peers.leave(3);
-        for sessions in [peers.sessions(1), peers.sessions(2)] {
-            sessions.watch(7);
-            sessions.disconnect(7);
-            sessions.with(7, |session| session.former_member = Some(member(3)));
-        }
-    });
-    let (propagation, _) = peers.wait(LONG, LONG).await;
-    assert_eq!(laggards_of(&propagation), [(3, 7)]);
-}
-
-#[tokio::test(start_paused = true)]
 async fn checks_of_sessions_are_rate_limited() {
     let peers = FakePeers::new(1);
     let count = 2_000;
@@ -638,18 +671,4 @@ async fn thousands_of_stalled_waits_do_not_delay_another_caller() {
         _ = flood => panic!("the stalled waits have ended first"),
         propagation = other => assert_eq!(propagation, Propagation::default()),
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn long_missing_client_is_skipped_only_on_request_and_if_no_member_has_seen_it_since() {
-    let peers = FakePeers::new(2);
-    for (id, session, is_long_missing) in [(1, 7, true), (1, 8, true), (2, 8, false)] {
-        let sessions = peers.sessions(id);
-        sessions.watch(session);
-        sessions.disconnect(session);
-        sessions.with(session, |it| it.is_long_missing = is_long_missing);
-    }
-    assert_eq!(laggards_of(&peers.wait(WAIT, LONG).await.0), [(1, 7), (1, 8), (2, 8)]);
-    let barrier = peers.barrier(1).skipping_long_missing(true);
-    assert_eq!(laggards_of(&barrier.wait(CALLER, &query(), WAIT, LONG).await), [(2, 8)]);
 }

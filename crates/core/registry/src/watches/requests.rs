@@ -1,19 +1,17 @@
-//! Opens watch streams, and lists and dismisses xDS clients.
+//! Opens watch streams, and lists xDS clients.
 
 use std::{sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
 use quorate_model::{
-    ClusterAction, Consistency, FeatureLevel, PageRequest, Permission, ReadableServices, ResumePoint, ServiceAction,
-    keys::KeyScope,
+    ClusterAction, Consistency, FeatureLevel, PageRequest, Permission, ReadableServices, ResumePoint, keys::KeyScope,
 };
-use quorate_state::{Command, Outcome, RecordedUse};
-use quorate_watch::{Dismissal, ProxyAccess, Rosters, lower_case};
+use quorate_watch::ProxyAccess;
+use tokio_util::sync::CancellationToken;
 
 use crate::{
     CallerRegistry, Error, Header, ProxyClient, ProxySession, ProxyStatus, Share, WithHeader,
     registry::Shared,
-    route::Retry,
     watches::{KeyWatch, Parts, WatchStream, Watcher},
 };
 
@@ -45,42 +43,18 @@ impl CallerRegistry {
         Ok((self.header(&self.shared.reader.current_view()), watch))
     }
 
-    /// Opens the session of an xDS stream, with its part of the limit of watch streams.
-    pub fn open_proxy(&self, client: ProxyClient) -> Result<(ProxySession, Share), Error> {
+    /// A token that ends a watch stream when this member is cut off from the quorum.
+    pub fn cut_off(&self) -> CancellationToken {
+        self.shared.cut_off.token()
+    }
+
+    /// Opens the session of an xDS stream, with its part of the limit of watch streams. `bound` is that of its client.
+    pub fn open_proxy(&self, client: ProxyClient, bound: Duration) -> Result<(ProxySession, Share), Error> {
         let (share, hub) = (self.watch_parts()?.share, self.shared.consensus.hub());
         let session = ProxySession::open(hub, client, Box::new(self.clone()));
         let session = session.ok_or_else(|| self.too_many(format!("{} watch streams", hub.sessions_max())))?;
+        self.shared.propagation.local().client_bound().add(bound);
         Ok((session, share))
-    }
-
-    /// Opens a session by which barriers name an xDS client whose stream is refused. The caller limits these sessions.
-    pub fn open_absent_proxy(&self, client: ProxyClient) -> ProxySession {
-        ProxySession::open_absent(self.shared.consensus.hub(), client, Box::new(self.clone()))
-    }
-
-    /// Records the use of xDS before the first client gets endpoints. The other members could otherwise remove this
-    /// member while it is cut off, and assume that it has no clients.
-    #[boxed]
-    pub async fn record_xds_use(&self, time_left: Duration) -> Result<(), Error> {
-        let (state, rosters) = (self.shared.consensus.view(), Rosters::of(self.shared.consensus.hub()));
-        if state.uses_xds() || state.feature_level() < FeatureLevel::TRAFFIC || rosters.uses_xds() {
-            return Ok(());
-        }
-        let refused = |problem: String| Error::Refused { problem };
-        let command = Command::RecordUse(RecordedUse::Xds)
-            .encode()
-            .map_err(|it| refused(it.to_string()))?;
-        let deadline = self.deadline(time_left);
-        let applied = self
-            .shared
-            .route
-            .propose(command.into(), Retry::Idempotent, &deadline)
-            .await?;
-        if let Outcome::Rejected(rejection) = applied.outcome {
-            return Err(rejection.into());
-        }
-        rosters.set_uses_xds();
-        Ok(())
     }
 
     /// Lists the xDS streams of this member in the order of their opening. Also returns the number of the last one, if
@@ -95,43 +69,6 @@ impl CallerRegistry {
             ProxyStatus::list(self.shared.consensus.hub(), page)
         })
         .await
-    }
-
-    /// Ends the wait of this member for missing xDS clients, and returns their number.
-    #[boxed]
-    pub async fn dismiss_proxies(&self, dismissal: Dismissal, time_left: Duration) -> Result<WithHeader<usize>, Error> {
-        let permission = match dismissal.service.clone() {
-            Some(service) => Permission::Service(ServiceAction::Operate, service),
-            None => Permission::AllServices(ServiceAction::Operate),
-        };
-        let (deadline, consensus) = (self.deadline(time_left), &self.shared.consensus);
-        // This member has to know a removal that the caller has just made.
-        let (view, _) = (self.authorize_read(permission, Consistency::Linearizable, &deadline)).await?;
-        // Names in xDS ignore case, so the dismissal applies to all spellings.
-        if let Some(key) = &dismissal.service {
-            let spellings = view.state.services_in_any_case(&key.namespace, &key.service);
-            let mut spellings: Vec<_> = spellings.map(|service| service.key().clone()).collect();
-            spellings.extend(spellings.is_empty().then(|| lower_case(key)));
-            let found = spellings
-                .into_iter()
-                .map(|key| (key.clone(), Permission::Service(ServiceAction::Operate, key).into()))
-                .collect();
-            let covering = Permission::Namespace(ServiceAction::Operate, key.namespace.clone());
-            self.authorize_found(found, covering.into(), &deadline).await?;
-        }
-        let target = || {
-            let service = dismissal.service.as_ref().map_or("*/*".to_owned(), ToString::to_string);
-            [service].into_iter().chain(dismissal.address.clone()).collect()
-        };
-        let now_ms = self.shared.clock.wall_ms();
-        let audit = self.shared.audit.begin(&self.caller, now_ms, target, &deadline).await?;
-        let members: Vec<_> = consensus.status().members.iter().map(|member| member.id).collect();
-        let rosters = Rosters::of(consensus.hub());
-        rosters.update(&members);
-        let value = rosters.dismiss(&dismissal);
-        audit.finish(&Ok(view.state.revision()));
-        let header = self.header(&view);
-        Ok(WithHeader { header, value })
     }
 
     fn watch_parts(&self) -> Result<Parts, Error> {

@@ -280,19 +280,6 @@ async fn confirmed(pending: &mut PendingOperations<ScriptedConsensus>) -> Vec<Op
     }
 }
 
-#[test]
-fn readers_share_a_mirror_id_only_within_their_roles() {
-    let id = quorate_model::SessionId::try_from(7_u64).unwrap();
-    let bound = |name: &str, rule: &str| {
-        let role = quorate_model::Role::new(name.parse().unwrap(), vec![rule.parse().unwrap()]).unwrap();
-        super::bound_mirror_id(id, &crate::access::Grants::Roles(vec![role]))
-    };
-    let own = bound("mirror", "read shop/*");
-    assert_eq!(bound("mirror", "read shop/web"), own);
-    assert!(![id, own].contains(&bound("app", "read shop/*")));
-    assert_eq!(bound("monitor", "cluster-read"), id);
-}
-
 #[tokio::test(start_paused = true)]
 async fn progress_timers_share_ticks_and_are_never_late() {
     let (start, interval) = (tokio::time::Instant::now(), Duration::from_secs(3));

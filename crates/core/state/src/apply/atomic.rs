@@ -66,9 +66,11 @@ fn retained(state: &State, key: &RequestKey, digest: u64, count: usize) -> Optio
 
 fn execute_or_undo(state: &mut State, batch: &AtomicBatch, sender: Option<Sender>) -> (Vec<ItemOutcome>, Vec<Event>) {
     let mut before = state.clone();
-    let executed = execute(state, batch, sender).and_then(|done| {
-        let checked = quota_rules::check_batch(&mut before, state, batch);
-        checked.map(|()| done).map_err(|rejection| (None, rejection))
+    let executed = execute(state, batch, sender).and_then(|(outcomes, mut events)| {
+        let checked = quota_rules::check_batch(&mut before, state, batch, &mut events);
+        checked
+            .map(|()| (outcomes, events))
+            .map_err(|rejection| (None, rejection))
     });
     executed.unwrap_or_else(|(position, rejection)| {
         *state = before;

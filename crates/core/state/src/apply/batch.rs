@@ -2,7 +2,7 @@
 
 use quorate_model::{RequestKey, limits};
 
-use super::{Applied, MutationApplied, guard_rules, minimum_rules::AvailableCounts, quota_rules::mutate};
+use super::{Applied, guard_rules, minimum_rules::AvailableCounts, quota_rules::mutate};
 use crate::{
     Event, ItemOutcome, Limit, Mutation, Outcome, Rejection, State,
     leases::{OutcomeKey, RetainedOutcome},
@@ -66,11 +66,5 @@ fn apply_item(
     events: &mut Vec<Event>,
 ) -> ItemOutcome {
     counts.check(state, mutation, events)?;
-    collect_event(mutate(state, mutation), events)
-}
-
-fn collect_event(applied: MutationApplied, events: &mut Vec<Event>) -> ItemOutcome {
-    let (mutated, event) = applied?;
-    events.extend(event);
-    Ok(mutated)
+    mutate(state, mutation, events)
 }

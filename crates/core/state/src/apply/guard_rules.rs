@@ -172,8 +172,8 @@ pub(super) fn drop_recovered(state: &mut State, events: &mut Vec<Event>) {
     }
     let affected: BTreeSet<GuardScope> = events.iter().flat_map(affected_scopes).collect();
     for scope in affected {
-        // The others are dropped by a later entry that affects them, or when they expire.
-        if events.len() >= limits::EVENTS_PER_ENTRY_MAX {
+        // An instance has four scopes, which limits these events too.
+        if state.feature_level() < FeatureLevel::LAST_RESORT && events.len() >= limits::EVENTS_PER_ENTRY_MAX {
             return;
         }
         if state.guards().confined().contains_key(&scope) {

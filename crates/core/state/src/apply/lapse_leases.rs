@@ -4,12 +4,17 @@ use std::collections::BTreeSet;
 
 use quorate_model::{GuardScope, Lapse, Leadership, LeaseId, LogTime, Revision, limits};
 
-use super::{LeaseEnd, check_rules, end_strict_lease, guard_rules};
+use super::{Guarding, LeaseEnd, check_rules, end_strict_lease, guard_rules};
 use crate::{Event, LapseState, LeaseRecord, Outcome, State, guards::scopes_of, is_timer};
 
 /// Marks the leases that have not changed since the leader examined them, as many as fit into one entry. If so many
 /// lapse that a network fault is likely, the same entry raises a guard: no reader sees the lapses without it.
-pub(super) fn apply(state: &mut State, leases: &[(LeaseId, Revision)], by: Leadership) -> (Outcome, Vec<Event>) {
+pub(super) fn apply(
+    state: &mut State,
+    leases: &[(LeaseId, Revision)],
+    by: Leadership,
+    guarding: Guarding,
+) -> (Outcome, Vec<Event>) {
     let mut events = Vec::new();
     let mut scopes = BTreeSet::new();
     let (mut count, mut timers) = (0, Vec::new());
@@ -34,7 +39,7 @@ pub(super) fn apply(state: &mut State, leases: &[(LeaseId, Revision)], by: Leade
             events.extend(end_strict_lease(state, *id, LeaseEnd::Lapse));
             continue;
         }
-        let lapsed = lapse_state(state, record);
+        let lapsed = lapse_state(state, record, guarding);
         guard_rules::resume_faults(state, *id, &new_scopes, by.term);
         scopes.extend(new_scopes);
         events.extend(state.set_lapsed(*id, Some(lapsed)));
@@ -51,10 +56,10 @@ fn is_unchanged_since(record: &LeaseRecord, since: Revision) -> bool {
     record.changed_at() == since && record.lapsed().is_none()
 }
 
-fn lapse_state(state: &State, record: &LeaseRecord) -> LapseState {
+fn lapse_state(state: &State, record: &LeaseRecord, guarding: Guarding) -> LapseState {
     let now = state.log_time();
     let lease = record.lease();
-    let recent_until = if record.is_unguarded() || record.is_abandoned() {
+    let recent_until = if guarding == Guarding::Unguarded || record.is_unguarded() || record.is_abandoned() {
         LogTime::ZERO
     } else {
         now.plus_ms(lease.ttl.as_ms())

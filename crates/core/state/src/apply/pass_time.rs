@@ -138,10 +138,7 @@ fn expire_leases(state: &mut State, now: LogTime, events: &mut Vec<Event>) -> us
         if let Some(until) = postponed_expiry(state, record, now) {
             state.postpone_expiry(id, until);
         } else {
-            for instance in state.instances_of(id) {
-                state.retain_drain(&instance);
-            }
-            events.extend(state.end_lease(id));
+            events.extend(state.expire_lease(id));
         }
         count += 1;
     }

@@ -6,15 +6,17 @@ use std::{
 };
 
 use quorate_model::{
-    Availability, EffectiveState, Health, Instance, InstanceKey,
+    Availability, EffectiveState, FeatureLevel, Health, Instance, InstanceKey, LeaseId, ServiceKey, ServiceName,
     keys::{Key, KeyEntry, KeyPattern, limits::SMALL_LOCK_LEN_MAX},
-    limits::LARGE_INSTANCE_LEN_MAX,
+    limits::{EVENTS_PER_ENTRY_MAX, LARGE_INSTANCE_LEN_MAX},
     traffic::{CONSUL_KEY, HEALTH_KEY, WEIGHTS_KEY},
 };
 
 use super::{Applied, MutationApplied};
 use crate::{
-    AtomicBatch, Mutation, Outcome, QuotaLimits, Rejection, State, Usage, quotas::UsageChange, traffic::NODES,
+    AtomicBatch, Event, ItemOutcome, Mutation, Outcome, QuotaLimits, QuotaRejection, Rejection, State, Usage,
+    quotas::{UsageChange, part_matches},
+    traffic::NODES,
 };
 
 /// More than any write of one instance adds.
@@ -48,50 +50,107 @@ const TAKE_OUT_EXCESS_MAX: u64 = 16 << 20;
 /// Enough for an instance with dozens of routing rules in its tags.
 const TAKE_OUT_LEN_MAX: usize = 8 << 10;
 
+/// The lapsed leases that one write can displace. Each of them makes it judge all its instances again.
+const DISPLACED_MAX: usize = 256;
+
 pub(super) fn set(state: &mut State, pattern: &KeyPattern, limits: QuotaLimits) -> Applied {
     Ok((Outcome::QuotaSet(state.set_quota(pattern, limits)?), Vec::new()))
 }
 
-/// Applies a mutation that is not part of an atomic batch.
-pub(super) fn mutate(state: &mut State, mutation: &Mutation) -> MutationApplied {
+/// Applies a mutation that is not part of an atomic batch, and adds its events.
+pub(super) fn mutate(state: &mut State, mutation: &Mutation, events: &mut Vec<Event>) -> ItemOutcome {
     if matches!(mutation, Mutation::Register { .. } | Mutation::Update { .. }) {
-        write_instance(state, mutation.key(), |state| super::mutate(state, mutation))
-    } else {
-        super::mutate(state, mutation)
+        return write_instance(state, mutation.key(), events, |state| super::mutate(state, mutation));
     }
+    let (outcome, event) = super::mutate(state, mutation)?;
+    events.extend(event);
+    Ok(outcome)
 }
 
-/// Applies a write of the instance at `key`, and undoes it if it exceeds a quota. Only a write near a limit pays for
-/// the copy of the state.
+/// Applies a write of the instance at `key` and adds its events, or undoes it if it exceeds a quota. Only a write near a
+/// limit pays for the copy of the state.
 pub(super) fn write_instance(
     state: &mut State,
     key: &InstanceKey,
+    events: &mut Vec<Event>,
     write: impl FnOnce(&mut State) -> MutationApplied,
-) -> MutationApplied {
-    if state.quotas().has_room(key, LARGEST_INSTANCE) {
-        return write(state);
-    }
-    let mut before = state.clone();
-    let applied = write(state)?;
-    let checked = check_instances(&mut before, state, &[key]);
-    if checked.is_err() {
+) -> ItemOutcome {
+    let before = (!state.quotas().has_room(key, LARGEST_INSTANCE)).then(|| state.clone());
+    let (outcome, event) = write(state)?;
+    let earlier = events.len();
+    events.extend(event);
+    if let Some(mut before) = before
+        && let Err(rejection) = make_room(&mut before, state, vec![key.clone()], events)
+    {
         *state = before;
+        events.truncate(earlier);
+        return Err(rejection);
     }
-    checked.map(|()| applied)
+    Ok(outcome)
 }
 
 /// Judges the net effect of an atomic batch that has changed `before` to `after`.
-pub(super) fn check_batch(before: &mut State, after: &State, batch: &AtomicBatch) -> Result<(), Rejection> {
-    let mut seen = BTreeSet::new();
-    let keys: Vec<&InstanceKey> = batch
-        .mutations()
-        .map(Mutation::key)
-        .filter(|key| seen.insert(*key))
-        .collect();
-    check_instances(before, after, &keys)
+pub(super) fn check_batch(
+    before: &mut State,
+    after: &mut State,
+    batch: &AtomicBatch,
+    events: &mut Vec<Event>,
+) -> Result<(), Rejection> {
+    let keys: BTreeSet<&InstanceKey> = batch.mutations().map(Mutation::key).collect();
+    make_room(before, after, keys.into_iter().cloned().collect(), events)
 }
 
-fn check_instances(before: &mut State, after: &State, keys: &[&InstanceKey]) -> Result<(), Rejection> {
+/// Judges the changes of the instances at `keys`. While new instances exceed a quota, a lapsed lease in it expires early.
+/// The whole lease goes, because only that tells its holder to register again.
+fn make_room(
+    before: &mut State,
+    after: &mut State,
+    mut keys: Vec<InstanceKey>,
+    events: &mut Vec<Event>,
+) -> Result<(), Rejection> {
+    let new = keys.iter().find(|key| before.instance(key).is_none());
+    let service = new.map(InstanceKey::service_key);
+    let may_displace = after.feature_level() >= FeatureLevel::LAST_RESORT;
+    let mut displaced = 0;
+    while let Err(rejection) = check_instances(before, after, &keys) {
+        let has_room = may_displace && displaced < DISPLACED_MAX && events.len() < 2 * EVENTS_PER_ENTRY_MAX;
+        let service = service.as_ref().filter(|_| has_room);
+        let Some(lease) = service.and_then(|service| lapsed_lease(after, &rejection, service)) else {
+            return Err(rejection);
+        };
+        let removed = after.expire_lease(lease);
+        keys.extend(removed.iter().filter_map(Event::instance_key).cloned());
+        keys.sort();
+        keys.dedup();
+        events.extend(removed);
+        displaced += 1;
+    }
+    Ok(())
+}
+
+/// A lapsed lease in the quota that a rejection names, preferably one of `service`.
+fn lapsed_lease(state: &State, rejection: &Rejection, service: &ServiceKey) -> Option<LeaseId> {
+    let Rejection::Quota(rejection) = rejection else {
+        return None;
+    };
+    let QuotaRejection::Exceeded { pattern, .. } = &**rejection else {
+        return None;
+    };
+    let [namespaces, names] = pattern.parts();
+    let is_in_quota = |key: &&InstanceKey| {
+        part_matches(namespaces, key.namespace.as_str()) && part_matches(names, key.service.as_str())
+    };
+    let first = ServiceKey {
+        namespace: service.namespace.clone(),
+        service: names.0.parse().unwrap_or_else(|_| ServiceName::lowest()),
+    };
+    let key = [service.clone(), first]
+        .into_iter()
+        .find_map(|from| state.first_lapsed_from(from).filter(is_in_quota))?;
+    state.instance(key)?.lease()
+}
+
+fn check_instances(before: &mut State, after: &State, keys: &[InstanceKey]) -> Result<(), Rejection> {
     let quotas = before.quotas().clone();
     quotas.check(keys.iter().filter_map(|key| judged_change(before, after, key)))?;
     quotas.check(keys.iter().filter_map(|key| excessive_change(before, after, key)))

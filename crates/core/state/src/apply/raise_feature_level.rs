@@ -2,14 +2,15 @@
 
 use quorate_model::FeatureLevel;
 
+use super::failover_event;
 use crate::{Effect, Event, Outcome, State};
 
 /// Raises the feature level to `level`, if given.
 pub(super) fn apply(state: &mut State, level: Option<FeatureLevel>) -> (Outcome, Vec<Event>) {
-    let before = state.feature_level();
+    let before = state.clone();
     let raised = level.is_some_and(|level| state.raise_feature_level(level));
     let after = state.feature_level();
-    let reaches = |level| before < level && level <= after;
+    let reaches = |level| before.feature_level() < level && level <= after;
     if reaches(FeatureLevel::KEYS) {
         state.record_backup_tokens();
     }
@@ -17,6 +18,15 @@ pub(super) fn apply(state: &mut State, level: Option<FeatureLevel>) -> (Outcome,
         level: state.feature_level(),
         effect: if raised { Effect::Changed } else { Effect::Unchanged },
     };
-    let events = reaches(FeatureLevel::TRAFFIC).then(|| state.derive_all_traffic());
-    (outcome, events.unwrap_or_default())
+    let mut events = Vec::new();
+    if reaches(FeatureLevel::TRAFFIC) {
+        events = state.derive_all_traffic();
+    }
+    if reaches(FeatureLevel::LAST_RESORT) {
+        let services = state.all_services().map(|service| service.key());
+        let changed =
+            services.filter(|key| before.effective_states(key).failover() != state.effective_states(key).failover());
+        events.extend(changed.filter_map(|key| failover_event(state, key)));
+    }
+    (outcome, events)
 }

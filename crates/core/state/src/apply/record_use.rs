@@ -1,4 +1,4 @@
-//! `RecordUse`: records the clients that a restored cluster has to wait for, and late commits.
+//! `RecordUse`: records the kinds of client that writes have to wait for, and late commits.
 
 use quorate_model::RecordedMirror;
 
@@ -7,9 +7,11 @@ use crate::{Event, Outcome, State};
 /// A fact that members have observed outside the replicated state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RecordedUse {
-    /// The cluster has had an xDS client.
+    /// The cluster has had a client with this [bound](quorate_model::client_bounds), in seconds.
+    ClientBound(u32),
+    /// The cluster has had an xDS client. Only version 0.4.0 proposes it.
     Xds,
-    /// Whether any roster has a record of this mirror. The limits of the rosters bound the number of mirrors.
+    /// Whether the cluster has this mirror. Only version 0.4.0 proposes it.
     Mirror(RecordedMirror, bool),
     /// Entries since this wall-clock time were committed late. It changes no state, and becomes an event.
     LateCommit(u64),
@@ -17,6 +19,7 @@ pub enum RecordedUse {
 
 pub(super) fn apply(state: &mut State, used: &RecordedUse) -> (Outcome, Vec<Event>) {
     match used {
+        RecordedUse::ClientBound(seconds) => _ = state.raise_client_bound(*seconds),
         RecordedUse::Xds => _ = state.record_xds_use(),
         RecordedUse::Mirror(mirror, exists) => _ = state.record_mirror(mirror, *exists),
         RecordedUse::LateCommit(_) => {}

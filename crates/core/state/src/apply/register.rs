@@ -82,8 +82,8 @@ fn create(state: &mut State, key: &InstanceKey, request: &RegisterRequest<'_>, s
     Ok((outcome, Some(event)))
 }
 
-/// Updates or replaces the registration of `current`. Keeps the availability: only an explicit command changes it. Does
-/// not compare `registered_at_ms`, so that a repeated registration is no change.
+/// Updates or replaces the registration of `current`. Keeps the availability, unless another host takes the id. Does not
+/// compare `registered_at_ms`, so that a repeated registration is no change.
 fn replace(
     state: &mut State,
     current: &Instance,
@@ -118,7 +118,12 @@ fn replace(
             None => Box::default(),
         };
         let checks = check_rules::with_initial_health(state, current.key(), &spec, states);
+        let ends_drain = is_another_host(state, current, &spec, lease);
         let event = update_instance(state, current, |parts| {
+            if ends_drain {
+                parts.availability = Availability::Enabled;
+                parts.drains_until = None;
+            }
             parts.checks = checks;
             if continued.is_none() {
                 parts.registered_at_ms = request.registered_at_ms;
@@ -137,6 +142,18 @@ fn replace(
         lease,
     };
     Ok((outcome, event))
+}
+
+/// Whether the registration `new` on `lease` comes from another host than `current`, although it has the same id: a cloud
+/// gives the name of a drained and deleted machine to a new one.
+fn is_another_host(state: &State, current: &Instance, new: &InstanceSpec, lease: Option<LeaseId>) -> bool {
+    let secret = |lease: Option<LeaseId>| state.lease(lease?)?.secret_hash();
+    let address = |spec: &InstanceSpec| spec.endpoints().as_slice().first().map(|it| it.address.clone());
+    let before = current.spec().holder();
+    let is_same_process = before.incarnation.is_some() && before == new.holder();
+    let is_restart = before.owner == new.holder().owner && address(current.spec()) == address(new);
+    let has_same_secret = secret(lease).is_some() && secret(lease) == secret(current.lease());
+    state.feature_level() >= FeatureLevel::DRAIN_HOLDERS && !(is_same_process || is_restart || has_same_secret)
 }
 
 /// Decides how a registration with the spec `new` relates to `current`. The same owner and incarnation continue the

@@ -2,8 +2,8 @@
 
 use quorate_model::{MinAvailable, ServiceKey, ServiceSettings, SettingsPatch};
 
-use super::Applied;
-use crate::{Counted, Effect, Event, Outcome, State};
+use super::{Applied, failover_event};
+use crate::{Counted, Effect, Outcome, State};
 
 /// Changes the settings. Settings that equal the defaults are not stored.
 pub(super) fn apply(
@@ -33,15 +33,9 @@ pub(super) fn apply(
         state.put_minimum(service, min_available);
         Effect::Changed
     };
-    // The minimum decides about demoted copies. Watchers and scales follow each service that has an event.
-    let changed = state
-        .service(service)
-        .filter(|_| state.effective_states(service).failover() != failover);
-    let first = changed.and_then(|it| it.instances().next().cloned());
-    let events = Vec::from_iter(first.clone().map(|instance| Event::Put {
-        instance,
-        previous: first,
-    }));
+    // The minimum decides about suspect instances.
+    let has_changed = state.effective_states(service).failover() != failover;
+    let events = Vec::from_iter(failover_event(state, service).filter(|_| has_changed));
     if new_minimum.is_none() && !min_available.is_set() {
         return Ok((Outcome::SettingsSet { settings, effect }, events));
     }

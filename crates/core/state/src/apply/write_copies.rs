@@ -26,16 +26,14 @@ pub(super) fn apply(state: &mut State, write: &CopyWrite) -> Applied {
     let (mut outcomes, mut events, mut last_lease) = (Vec::new(), Vec::new(), None);
     for change in &write.changes {
         let key = write.key_of(change);
-        let applied = match &change.spec {
-            Some(spec) => quota_rules::write_instance(state, &key, |state| {
-                put(state, write, key.clone(), spec, &mut last_lease)
-            }),
-            None => Ok(remove(state, write, &key)),
-        };
-        outcomes.push(applied.map(|(outcome, event)| {
+        outcomes.push(if let Some(spec) = &change.spec {
+            let put = |state: &mut State| put(state, write, key.clone(), spec, &mut last_lease);
+            quota_rules::write_instance(state, &key, &mut events, put)
+        } else {
+            let (outcome, event) = remove(state, write, &key);
             events.extend(event);
-            outcome
-        }));
+            Ok(outcome)
+        });
     }
     // A mirror without claims has replaced the holder, or an operator has removed the origin.
     let is_over = write.changes.is_empty() || !state.has_origin(&write.namespace, &write.origin.name);

@@ -137,6 +137,9 @@ pub(crate) enum CommandV1 {
     RecordLateCommit(u64),
     /// With the milliseconds from the lapse to the removal, and the hash.
     GrantWithSecret(GrantV1, u64, u64),
+    /// In seconds.
+    RecordClientBound(u32),
+    LapseRestoredLeases(LeadershipV1, Vec<(u64, u64)>),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -210,6 +213,7 @@ impl From<&Command> for CommandV1 {
             } => settings_v1(service, patch, *min_available, *reset),
             Command::ClaimMember { id, reserved, nonce } => claim_v1(*id, *reserved, *nonce),
             Command::LapseLeases { by, leases } => lapse_leases_v1(*by, leases),
+            Command::LapseRestoredLeases { by, leases } => Self::LapseRestoredLeases((*by).into(), leases_v1(leases)),
             Command::ReviveLeases { by, leases } => revive_leases_v1(*by, leases),
             Command::FailDeniedChecks(id, lapse) => Self::FailDeniedChecks(id.get(), lapse.map(Revision::get)),
             Command::RecordUse(used) => used.into(),
@@ -289,6 +293,11 @@ impl TryFrom<CommandV1> for Command {
                 by: by.try_into()?,
                 leases: parse_leases(leases),
             },
+            CommandV1::LapseRestoredLeases(by, leases) => Self::LapseRestoredLeases {
+                by: by.try_into()?,
+                leases: parse_leases(leases),
+            },
+            CommandV1::RecordClientBound(seconds) => Self::RecordUse(crate::RecordedUse::ClientBound(seconds)),
             CommandV1::RecordXdsUse => Self::RecordUse(crate::RecordedUse::Xds),
             CommandV1::RecordMirrorUse(mirror, exists) => mirror.into_command(exists)?,
             CommandV1::RecordLateCommit(from_ms) => Self::RecordUse(crate::RecordedUse::LateCommit(from_ms)),

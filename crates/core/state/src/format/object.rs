@@ -126,6 +126,8 @@ pub(crate) enum ObjectV1 {
     WallTime(u64),
     MirrorUse(super::recorded_use::MirrorUseV1),
     ProbeFailure(super::failed_probes::FailureV1),
+    /// In seconds.
+    ClientBound(u32),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -208,6 +210,7 @@ pub(crate) enum Object {
     ProbeFailure(crate::failed_probes::Failure),
     XdsUse,
     MirrorUse(quorate_model::RecordedMirror),
+    ClientBound(u32),
     Quota(KeyPattern, QuotaLimits),
     Query(quorate_model::prepared_query::StoredQuery),
 }
@@ -411,6 +414,7 @@ impl TryFrom<ObjectV1> for Object {
             ObjectV1::ProbeFailure(failure) => Self::ProbeFailure(failure.try_into()?),
             ObjectV1::Quota(quota) => quota.parse(Self::Quota)?,
             ObjectV1::XdsUse => Self::XdsUse,
+            ObjectV1::ClientBound(seconds) => Self::ClientBound(seconds),
             ObjectV1::MirrorUse(mirror) => Self::MirrorUse(mirror.parse()?),
             ObjectV1::WallTime(ms) => Self::WallTime(ms),
             ObjectV1::Deadlines(deadlines) => deadlines.parse()?,

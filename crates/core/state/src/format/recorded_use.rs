@@ -47,6 +47,7 @@ impl From<&RecordedMirror> for MirrorUseV1 {
 impl From<&RecordedUse> for CommandV1 {
     fn from(used: &RecordedUse) -> Self {
         match used {
+            RecordedUse::ClientBound(seconds) => Self::RecordClientBound(*seconds),
             RecordedUse::Xds => Self::RecordXdsUse,
             RecordedUse::Mirror(mirror, exists) => Self::RecordMirrorUse(mirror.into(), *exists),
             RecordedUse::LateCommit(from_ms) => Self::RecordLateCommit(*from_ms),

@@ -152,6 +152,7 @@ impl Estimate<'_> {
             | Command::EndLeases(_)
             | Command::ExpireOverrides
             | Command::LapseLeases { .. }
+            | Command::LapseRestoredLeases { .. }
             | Command::ReviveLeases { .. }
             | Command::PassTime
             | Command::ReportChecks { .. }

@@ -95,6 +95,19 @@ impl State {
         is_new
     }
 
+    /// Raises the longest bound of the clients. Returns whether it was shorter.
+    pub(crate) fn raise_client_bound(&mut self, seconds: u32) -> bool {
+        let before = self.client_bound_s;
+        if seconds > before {
+            if before > 0 {
+                self.remove_from_hash(&ObjectV1::ClientBound(before));
+            }
+            self.client_bound_s = seconds;
+            self.add_to_hash(&ObjectV1::ClientBound(seconds));
+        }
+        seconds > before
+    }
+
     /// Returns whether the state has changed.
     pub(crate) fn record_mirror(&mut self, mirror: &quorate_model::RecordedMirror, exists: bool) -> bool {
         if self.mirrors.contains(mirror) == exists {
@@ -245,6 +258,11 @@ impl State {
             (Some(before), None) => drop(created(before).and_then(|entry| self.created.remove(&entry))),
             (Some(_), Some(_)) | (None, None) => {}
         }
+        let is_lapsed = |instance: &&Instance| instance.lapse().is_some() && instance.origin().is_none();
+        if let Some(before) = before.filter(is_lapsed) {
+            self.lapsed.remove(before.key());
+        }
+        self.lapsed.extend(after.filter(is_lapsed).map(|it| it.key().clone()));
         self.probed_count += usize::from(after.is_some_and(is_probed));
         self.probed_count -= usize::from(before.is_some_and(is_probed));
         let (old, new) = (before.and_then(Instance::lease), after.and_then(Instance::lease));
@@ -392,6 +410,20 @@ impl State {
         let events = keys.iter().filter_map(|key| self.remove(key)).collect();
         self.remove_lease(id);
         events
+    }
+
+    /// The same for a lapsed lease, whose instances retain their drains.
+    pub(crate) fn expire_lease(&mut self, id: LeaseId) -> Vec<Event> {
+        for instance in self.instances_of(id) {
+            self.retain_drain(&instance);
+        }
+        self.end_lease(id)
+    }
+
+    /// The first lapsed instance from a service on, apart from copies.
+    pub(crate) fn first_lapsed_from(&self, ServiceKey { namespace, service }: ServiceKey) -> Option<&InstanceKey> {
+        let id = InstanceId::lowest();
+        self.lapsed.range(InstanceKey { namespace, service, id }..).next()
     }
 
     /// Sets a later expiry for a lapsed lease.

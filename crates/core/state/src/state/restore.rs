@@ -73,6 +73,7 @@ impl State {
             .chain(self.failed_probes.clone().into_values().map(|it| ObjectV1::from(&it)))
             .chain(self.uses_xds.then_some(ObjectV1::XdsUse))
             .chain(mirrors.map(|mirror| ObjectV1::MirrorUse((&mirror).into())))
+            .chain((self.client_bound_s > 0).then_some(ObjectV1::ClientBound(self.client_bound_s)))
             .chain(self.wall_ms().map(ObjectV1::WallTime))
             .chain(self.keys.clone().into_objects())
     }
@@ -109,6 +110,7 @@ impl State {
             + self.quotas.all().len()
             + usize::from(self.uses_xds)
             + self.mirrors.len()
+            + usize::from(self.client_bound_s > 0)
             + usize::from(self.wall_ms > 0)
             + self.keys.object_count()
     }
@@ -172,6 +174,11 @@ impl State {
             Object::Quota(pattern, limits) => self.restore_quota(&pattern, limits),
             Object::XdsUse => self.feature_level >= FeatureLevel::TRAFFIC && self.record_xds_use(),
             Object::MirrorUse(it) => self.feature_level >= FeatureLevel::TRAFFIC && self.record_mirror(&it, true),
+            Object::ClientBound(seconds) => {
+                self.feature_level >= FeatureLevel::CLIENT_BOUND
+                    && self.client_bound_s == 0
+                    && self.raise_client_bound(seconds)
+            }
             Object::Keys(object) => self.restore_key_object(object),
             Object::Deadlines(check, deadlines) => self.restore_deadlines(&check, deadlines),
             Object::Lease(record) => self.bootstrapped.is_some() && self.restore_lease(record),

@@ -1,11 +1,11 @@
 //! Read access to the state.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use quorate_model::{
     AnyOverrideTarget, CheckName, FeatureLevel, Filter, GuardScope, Incarnation, Instance, InstanceKey, InstanceSpec,
     JoinNonce, LeaseId, LogIndex, LogTime, MemberId, NamespaceName, OriginName, Override, OverrideKind, Owner,
-    ReadableServices, Revision, ServiceKey, ServiceName, ServiceSettings, StateHash, ZoneName,
+    ReadableServices, Revision, ServiceKey, ServiceName, ServiceSettings, StateHash, ZoneName, client_bounds,
 };
 
 use super::{Cluster, State};
@@ -55,14 +55,13 @@ impl State {
             .fold(StateHash::default(), |sum, object| sum.plus(object_hash(&object)))
     }
 
-    /// The mirrors and exports that copy from this cluster, in order.
-    pub fn recorded_mirrors(&self) -> Vec<quorate_model::RecordedMirror> {
-        self.mirrors.iter().cloned().collect()
-    }
-
-    /// Whether the cluster has recorded that it has had an xDS client.
-    pub fn uses_xds(&self) -> bool {
-        self.uses_xds
+    /// The longest [bound](quorate_model::client_bounds) of the kinds of client that the cluster has had.
+    pub fn client_bound(&self) -> Duration {
+        let recorded = Duration::from_secs(self.client_bound_s.into());
+        // Feature level 4 has records of these two kinds.
+        let xds = self.uses_xds.then_some(client_bounds::GRPC_XDS);
+        let mirrors = (!self.mirrors.is_empty()).then_some(client_bounds::MIRROR);
+        recorded.max(xds.or(mirrors).unwrap_or(client_bounds::WATCHER))
     }
 
     /// The identity of the cluster, once it is bootstrapped.
@@ -351,13 +350,22 @@ impl State {
     /// for all its instances.
     pub fn effective_states(&self, service: &ServiceKey) -> EffectiveStates {
         let states = self.effective_states_without_failover(service);
-        match self.has_fallbacks().then(|| self.catalog.service(service)).flatten() {
-            Some(found) => states.with_failover(found, self.min_available(service)),
+        match self.has_failovers().then(|| self.catalog.service(service)).flatten() {
+            Some(found) => states.with_failover(found, self.live_minimum(service), self.feature_level),
             None => states,
         }
     }
 
-    /// The same as if all standby copies were needed, and replaced no other instance. Scans nothing.
+    /// The live instances with which a service needs no suspect ones.
+    fn live_minimum(&self, service: &ServiceKey) -> usize {
+        let available = usize::from(self.min_available(service).get());
+        if self.feature_level < FeatureLevel::LAST_RESORT {
+            return available;
+        }
+        available.max(self.settings(service).protect_minimum.get().into())
+    }
+
+    /// The effective states if all standby copies and suspect instances were needed. Scans nothing.
     pub fn effective_states_without_failover(&self, service: &ServiceKey) -> EffectiveStates {
         let overrides = self.overrides.of_service(service);
         EffectiveStates::new(
@@ -385,6 +393,11 @@ impl State {
     /// Whether any service has standby or demoted copies.
     pub(crate) fn has_fallbacks(&self) -> bool {
         self.origins.has_fallbacks()
+    }
+
+    /// Whether the effective state of any instance can depend on the other instances of its service.
+    pub(crate) fn has_failovers(&self) -> bool {
+        self.has_fallbacks() || (self.guards.raised_count() > 0 && self.feature_level >= FeatureLevel::LAST_RESORT)
     }
 
     /// The origins that have copies, in the order of their namespaces and names.

@@ -79,6 +79,7 @@ impl Step {
             | Command::DropGuard { .. }
             | Command::EndLeases(_)
             | Command::RecordUse(_)
+            | Command::LapseRestoredLeases { .. }
             | Command::FailDeniedChecks(..)
             | Command::GrantWithSecret(..)
             | Command::SetProbers { .. }

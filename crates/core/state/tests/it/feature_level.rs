@@ -241,32 +241,13 @@ fn snapshot_with_an_unsupported_level_is_rejected() {
 }
 
 #[test]
-fn use_of_xds_is_recorded_from_level_4_on() {
-    for level in [3, 4] {
+fn longest_client_bound_is_recorded_from_level_5_on() {
+    for (level, expected) in [(4, 15), (5, 70)] {
         let mut node = Node::at_level(FeatureLevel::new(level));
-        let command = Command::decode(&Command::RecordUse(quorate_state::RecordedUse::Xds).encode().unwrap()).unwrap();
-        node.apply(&command);
-        node.apply(&command);
-        assert_eq!(snapshot_round_trip(&node.state).uses_xds(), level == 4);
-    }
-}
-
-#[test]
-fn mirror_is_recorded_and_removed_from_level_4_on() {
-    for level in [3, 4] {
-        let mut node = Node::at_level(FeatureLevel::new(level));
-        for exists in [true, true, false, false] {
-            let mirror = quorate_model::RecordedMirror {
-                id: 7_u64.try_into().unwrap(),
-                namespace: quorate_model::NamespaceName::default(),
-                services: vec!["default/w*".parse::<quorate_model::ServicePattern>().unwrap()].into(),
-                is_export: true,
-                token: Some(quorate_model::TokenId::from_random(1)),
-            };
-            let expected: Vec<_> = (exists && level == 4).then(|| mirror.clone()).into_iter().collect();
-            let command = Command::RecordUse(quorate_state::RecordedUse::Mirror(mirror, exists));
+        for seconds in [40, 70, 45] {
+            let command = Command::RecordUse(quorate_state::RecordedUse::ClientBound(seconds));
             node.apply(&Command::decode(&command.encode().unwrap()).unwrap());
-            assert_eq!(snapshot_round_trip(&node.state).recorded_mirrors(), expected);
         }
+        assert_eq!(snapshot_round_trip(&node.state).client_bound().as_secs(), expected);
     }
 }

@@ -3,6 +3,7 @@
 mod capacity;
 mod dropping;
 mod effects;
+mod last_resort;
 mod minimum;
 mod raising;
 pub(crate) mod unguarded;

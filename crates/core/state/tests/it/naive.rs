@@ -207,6 +207,7 @@ impl Naive {
             | Command::GrantWithSecret(..)
             | Command::SetRoleIf(..)
             | Command::RecordUse(_)
+            | Command::LapseRestoredLeases { .. }
             | Command::SetQuota(..)
             | Command::SetStoreSize(_) => unreachable!("handled by `apply`, or never generated"),
             Command::AllocateMember { nonce } => self.allocate(nonce.get()),
@@ -362,6 +363,7 @@ fn required_level(command: &Command) -> u8 {
         | Command::CreateToken { .. }
         | Command::RevokeToken { .. } => return 2,
         Command::SetQuota(..) => return 4,
+        Command::LapseRestoredLeases { .. } => return 5,
         Command::Atomic(_)
         | Command::WriteKeys(_)
         | Command::GrantStrictLease(..)

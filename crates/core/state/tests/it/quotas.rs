@@ -15,8 +15,8 @@ use quorate_state::{
 use crate::{
     keys::{acquire, consul, grant_strict, name, prefix, put, transaction, value, write},
     samples::{
-        Node, atomic, batch, deregister, drain, grant, key, parts, register, register_with_ttl, set_availability,
-        snapshot_round_trip, spec, update, web,
+        Node, atomic, batch, deregister, drain, grant, key, lapse, parts, register, register_with_ttl,
+        set_availability, snapshot_round_trip, spec, update, web,
     },
 };
 
@@ -91,6 +91,22 @@ fn session(node: &mut Node) -> ConsulSessionId {
 fn quota_needs_level_4() {
     let mut node = Node::at_level(FeatureLevel::KEYS);
     refuse(&mut node, &quota("*/*", [Some(1); 3]), "feature level 4");
+}
+
+#[test]
+fn lapsed_instance_of_the_quota_gives_way_to_a_new_one() {
+    for command in [plain("new"), atomic(vec![plain("new")])] {
+        let mut node = Node::at_level(FeatureLevel::LAST_RESORT);
+        let dead = lease(&mut node, &register_with_ttl("dead", 5_000)).get();
+        accept(&mut node, &register_with_ttl("live", 5_000));
+        accept(&mut node, &quota("default/*", [Some(2), None, None]));
+        refuse(&mut node, &command, "allows 2 instances");
+        accept(&mut node, &lapse(&[(dead, dead)]));
+        refuse(&mut node, &atomic(vec![plain("a"), plain("b")]), "allows 2 instances");
+        accept(&mut node, &command);
+        let exists = ["dead", "live", "new"].map(|id| node.state.instance(&key(id)).is_some());
+        assert_eq!(exists, [false, true, true]);
+    }
 }
 
 #[test]

@@ -352,7 +352,10 @@ impl<'a> Context<'a> {
                 (ResolveRule::Guard, text.into())
             }
             Status::Lapsed if before == Some(Status::Suspect) => {
-                let text = format!("{}, and no guard keeps it any more", lapsed_lease(instance));
+                let text = format!(
+                    "{}, and no guard keeps it in responses any more",
+                    lapsed_lease(instance)
+                );
                 (ResolveRule::Lease, text.into())
             }
             Status::Suspect | Status::Lapsed => (ResolveRule::Lease, lapsed_lease(instance).into()),

@@ -41,7 +41,9 @@ pub(super) fn event(change: &KeyChange, command: Option<&Command>) -> Option<Eve
     let subject = || Subject::Key(change.key.clone());
     if let Some(lease) = change.holder_before.filter(|_| change.is_lock_lost) {
         let (kind, what) = match command {
-            Some(Command::LapseLeases { .. } | Command::PassTime) => (Kind::Expired, "was lost"),
+            Some(Command::LapseLeases { .. } | Command::LapseRestoredLeases { .. } | Command::PassTime) => {
+                (Kind::Expired, "was lost")
+            }
             Some(Command::WriteKeys(_)) => (Kind::Broken, "was broken"),
             _ => (Kind::Broken, "was lost"),
         };

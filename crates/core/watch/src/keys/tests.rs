@@ -284,7 +284,7 @@ fn write_waits_for_the_watchers_of_its_keys_also_after_a_disconnect() {
         status
             .lagging
             .iter()
-            .map(|session| session.connected)
+            .map(|session| session.remaining.is_none())
             .collect::<Vec<_>>()
     };
     assert_eq!(lagging(&store), [true]);

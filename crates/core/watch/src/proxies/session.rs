@@ -5,20 +5,14 @@ use std::{
     fmt::Debug,
     mem,
     sync::Arc,
+    time::Duration,
 };
 
 use quorate_model::{ReadableServices, Revision, ServiceKey, SessionId, TokenId};
 use tokio::sync::Notify;
 
-use super::{Marks, Presence, Proxy, earliest, lowered, roster::service_hash};
+use super::{Marks, Proxy, RECONNECT_TIME, earliest, lowered};
 use crate::{Hub, Watcher, disconnected::DisconnectedSession};
-
-/// Limits the memory while no roster can be stored. A tenth of this number already stands for all services.
-const SUMMARIZED_MAX: usize = 200_000;
-
-/// The approximate memory of a session without its services, and of a service beside twice its name.
-const SESSION_LEN: usize = 4 << 10;
-const SERVICE_LEN: usize = 300;
 
 /// The client of an xDS stream. Its texts are short, and have no control characters.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,15 +55,6 @@ impl ProxySession {
     /// Opens a session that may read no service yet. `None` if the limit of sessions is reached.
     pub fn open(hub: &Hub, client: ProxyClient, access: Box<dyn ProxyAccess>) -> Option<Self> {
         hub.count_session()?;
-        Some(Self::insert(hub, client, access, Presence::Connected))
-    }
-
-    /// Opens the session of a client whose stream is refused. The limit of sessions does not count it.
-    pub fn open_absent(hub: &Hub, client: ProxyClient, access: Box<dyn ProxyAccess>) -> Self {
-        Self::insert(hub, client, access, Presence::Absent)
-    }
-
-    fn insert(hub: &Hub, client: ProxyClient, access: Box<dyn ProxyAccess>, presence: Presence) -> Self {
         let name = (0..=client.node_id.len()).rev();
         let woken = Arc::<Notify>::default();
         let proxy = Proxy {
@@ -84,11 +69,9 @@ impl ProxySession {
             client,
             access,
             opened_at: hub.now(),
-            presence,
-            absent_since: (presence == Presence::Absent).then(|| hub.now()),
+            awaited_for: RECONNECT_TIME,
             readable: ReadableServices::matching([]),
             services: BTreeMap::new(),
-            sequence: 0,
             due: BTreeSet::new(),
             all_due: None,
             listed: None,
@@ -101,13 +84,12 @@ impl ProxySession {
         let mut table = hub.proxies().table();
         table.last_number += 1;
         let number = table.last_number;
-        table.by_session.extend(proxy.watcher.session.map(|id| (id, number)));
         table.open.insert(number, proxy);
-        Self {
+        Some(Self {
             hub: hub.clone(),
             number,
             woken,
-        }
+        })
     }
 
     /// Sets the services that the client may read at a revision. All its services become due.
@@ -129,7 +111,6 @@ impl ProxySession {
         for (key, is_readable) in changed {
             table.index(self.number, &key, is_readable);
         }
-        self.hub.proxies().subscribed.notify_one();
     }
 
     /// Adds a service. The client may have any older state of it, until [`ProxySession::confirm`].
@@ -143,31 +124,7 @@ impl ProxySession {
                 is_readable,
             });
             table.index(self.number, key, is_readable);
-            self.hub.proxies().subscribed.notify_one();
         }
-    }
-
-    /// Records that the client gets endpoints of a service.
-    pub fn record_served(&self, key: &ServiceKey) {
-        let mut table = self.hub.proxies().table();
-        if table.by_service.contains_key(key) && table.served.insert(key.clone()) {
-            self.hub.proxies().subscribed.notify_one();
-        }
-    }
-
-    /// Whether a restart would wait for the clients of a service.
-    pub fn is_stored(&self, key: &ServiceKey) -> bool {
-        self.hub.proxies().stored.borrow().contains(key)
-    }
-
-    /// Waits until [`ProxySession::is_stored`] holds for these served services.
-    pub async fn wait_until_stored(&self, keys: &[ServiceKey]) {
-        let mut stored = self.hub.proxies().stored.subscribe();
-        drop(
-            stored
-                .wait_for(|stored| keys.iter().all(|key| stored.contains(key)))
-                .await,
-        );
     }
 
     /// Removes a service.
@@ -247,71 +204,12 @@ impl ProxySession {
 
     /// Dropping the session no longer counts as a disconnect: the client has ended the stream.
     pub fn close(&self) {
-        self.with(|proxy| proxy.presence = Presence::Closed);
+        self.await_for(Duration::ZERO);
     }
 
-    /// Records that the stream has ended while the client was silent. The session no longer counts as open.
-    pub fn mark_absent(&self) {
-        if self.with(|proxy| mem::replace(&mut proxy.presence, Presence::Absent)) != Presence::Absent {
-            let now = self.hub.now();
-            self.with(|proxy| proxy.absent_since = Some(now));
-            self.hub.uncount_session();
-            self.hub.proxies().table().note_in_roster(self.number);
-        }
-        self.hub.notify_ack_waiters();
-    }
-
-    /// The approximate memory of the session.
-    pub fn memory(&self) -> usize {
-        let len = |key: &ServiceKey| SERVICE_LEN + 2 * (key.namespace.as_str().len() + key.service.as_str().len());
-        SESSION_LEN + self.with(|proxy| proxy.services.keys().map(len).sum::<usize>())
-    }
-
-    /// Records a missing client whose session the member cannot keep. Barriers wait for its services until a
-    /// dismissal. Clients can invent names, so a service counts only if it `exists` or has had endpoints.
-    pub fn add_to_summary(&self, exists: impl Fn(&ServiceKey) -> bool) {
-        let table = self.hub.proxies().table();
-        let services = table
-            .open
-            .get(&self.number)
-            .into_iter()
-            .flat_map(|proxy| &proxy.services);
-        let readable = services.filter(|(_, marks)| marks.is_readable);
-        let keys: Vec<_> = readable
-            .map(|(key, _)| (key.clone(), table.served.contains(key)))
-            .collect();
-        let Some(member) = table.member else { return };
-        drop(table);
-        let used = keys.into_iter().filter(|(key, is_served)| *is_served || exists(key));
-        let used: Vec<_> = used.map(|(key, _)| key).collect();
-        let hashes = used.iter().map(service_hash).collect();
-        let mut copies = self.hub.proxies().copies();
-        if copies.missing.add_to_summaries(member, hashes) {
-            (copies.has_changed, copies.uses_xds) = (true, true);
-            copies.new_missing += 1;
-        }
-        drop(copies);
-        let summarized = &mut self.hub.proxies().table().summarized;
-        if summarized.len() < SUMMARIZED_MAX {
-            summarized.extend(used);
-        }
-        self.hub.proxies().subscribed.notify_one();
-    }
-
-    /// Whether a barrier may still wait for the client: it has a service that it may read, and was not dismissed.
-    pub fn is_awaited(&self) -> bool {
-        self.with(|proxy| {
-            proxy.services.values().any(|marks| marks.is_readable)
-                && proxy.access.readable() != ReadableServices::matching([])
-        })
-    }
-
-    /// Whether the client has a newer stream at this member.
-    pub fn has_successor(&self) -> bool {
-        self.with(|proxy| proxy.watcher.session).is_some_and(|id| {
-            let newer = (id, self.number + 1)..=(id, u64::MAX);
-            self.hub.proxies().table().by_session.range(newer).next().is_some()
-        })
+    /// Sets how long barriers wait for the client after the session is dropped.
+    pub fn await_for(&self, time: Duration) {
+        self.with(|proxy| proxy.awaited_for = time);
     }
 
     fn with<T>(&self, change: impl FnOnce(&mut Proxy) -> T) -> T {
@@ -327,31 +225,26 @@ impl ProxySession {
 
 impl Drop for ProxySession {
     fn drop(&mut self) {
-        let is_counted = self.with(|proxy| proxy.presence != Presence::Absent);
-        let (at, (_, reached)) = (self.hub.now(), self.hub.position());
+        let now = self.hub.now();
+        let (_, reached) = self.hub.position();
         let mut table = self.hub.proxies().table();
         table.wildcards.remove(&self.number);
         if let Some(proxy) = table.open.remove(&self.number) {
-            if let Some(id) = proxy.watcher.session {
-                table.by_session.remove(&(id, self.number));
-            }
             let mut services = Vec::new();
             for (key, marks) in &proxy.services {
                 table.unindex(self.number, key);
                 services.extend(proxy.confirmed(marks, reached).map(|revision| (key.clone(), revision)));
             }
-            if proxy.presence != Presence::Closed && !services.is_empty() {
+            if !proxy.awaited_for.is_zero() && !services.is_empty() {
                 let record = DisconnectedSession {
                     watcher: proxy.watcher,
                     watched: services,
-                    at,
+                    until: now + proxy.awaited_for,
                 };
-                table.disconnected.add(record, proxy.readable);
+                table.disconnected.add(record, proxy.readable, now);
             }
         }
         drop(table);
-        if is_counted {
-            self.hub.uncount_session();
-        }
+        self.hub.uncount_session();
     }
 }

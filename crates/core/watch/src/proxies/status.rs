@@ -1,10 +1,10 @@
 //! The xDS streams as operators see them.
 
-use std::{collections::BTreeMap, iter::successors, ops::Bound, time::Duration};
+use std::{iter::successors, ops::Bound, time::Duration};
 
-use quorate_model::{MemberId, PageRequest, ReadableServices, Revision, ServiceKey};
+use quorate_model::{PageRequest, Revision, ServiceKey};
 
-use super::{Presence, Proxies, ProxyClient, RosterClient};
+use super::{Proxies, ProxyClient};
 use crate::Hub;
 
 /// The streams in a page, and the services that each lists: a page stays below the 4 MiB that gRPC clients accept.
@@ -18,11 +18,9 @@ pub struct ProxyCounts {
     pub streams: usize,
     /// Those whose client lacks a resource because it has rejected the response.
     pub rejecting: usize,
-    /// The missing clients that this member names in barriers.
-    pub missing: usize,
 }
 
-/// An open xDS stream, or a missing client.
+/// An open xDS stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProxyStatus {
     /// Its client.
@@ -43,8 +41,6 @@ pub struct ProxyStatus {
     pub last_rejection: Option<(String, Duration)>,
     /// The last part of its requests that is not served.
     pub problem: Option<String>,
-    /// The last member of the client, if the client is missing.
-    pub former_member: Option<MemberId>,
 }
 
 // === impl Proxies ===
@@ -52,15 +48,9 @@ pub struct ProxyStatus {
 impl Proxies {
     pub(crate) fn counts(&self) -> ProxyCounts {
         let table = self.table();
-        let connected = table
-            .open
-            .values()
-            .filter(|proxy| proxy.presence == Presence::Connected);
-        let silent = table.open.values().filter(|proxy| proxy.presence == Presence::Absent);
         ProxyCounts {
-            missing: table.adopted.values().filter(|(_, it)| it.mirror.is_none()).count() + silent.count(),
-            streams: connected.clone().count(),
-            rejecting: connected.filter(|proxy| proxy.is_rejecting).count(),
+            streams: table.open.len(),
+            rejecting: table.open.values().filter(|proxy| proxy.is_rejecting).count(),
         }
     }
 }
@@ -75,50 +65,9 @@ impl ProxyStatus {
         let streams = successors(Self::first_after(hub, after), |(number, _)| {
             Self::first_after(hub, *number)
         });
-        let mut listed: BTreeMap<_, _> = streams.take(size + 1).collect();
-        for (_, client) in hub.proxies().table().adopted.values() {
-            let fits = listed.len() <= size || listed.last_key_value().is_some_and(|(last, _)| client.stream < *last);
-            if client.stream > after && fits && client.mirror.is_none() {
-                listed.insert(client.stream, Self::missing(client));
-                if listed.len() > size + 1 {
-                    listed.pop_last();
-                }
-            }
-        }
-        let last = listed.keys().nth(size - 1).filter(|_| listed.len() > size).copied();
-        (listed.into_values().take(size).collect(), last)
-    }
-
-    /// A roster has only the name and the address of a client, and the number of its services.
-    fn missing(client: &RosterClient) -> Self {
-        let (count, problem) = if client.is_unknown() {
-            (0, "the former member at this address may have unknown clients")
-        } else {
-            (client.services.len(), "the client is missing")
-        };
-        Self {
-            client: ProxyClient {
-                session: client.watcher.session,
-                node_id: client.watcher.client.clone().map(String::from).unwrap_or_default(),
-                node_cluster: String::new(),
-                user_agent: String::new(),
-                address: client.watcher.address.clone(),
-                token: None,
-                is_delta: false,
-                wildcard: ReadableServices::matching([]),
-            },
-            age: Duration::ZERO,
-            has_wildcard: false,
-            services: (Vec::new(), count),
-            forbidden: (Vec::new(), 0),
-            confirmed: Revision::ZERO,
-            is_rejecting: false,
-            last_rejection: None,
-            problem: Some(format!(
-                "{problem}, which fails --wait: see `quorate xds dismiss --help`"
-            )),
-            former_member: client.former_member,
-        }
+        let listed: Vec<_> = streams.take(size + 1).collect();
+        let last = (listed.len() > size).then(|| listed[size - 1].0);
+        (listed.into_iter().take(size).map(|(_, status)| status).collect(), last)
     }
 
     fn first_after(hub: &Hub, after: u64) -> Option<(u64, Self)> {
@@ -140,7 +89,6 @@ impl ProxyStatus {
             is_rejecting: proxy.is_rejecting,
             last_rejection: (proxy.last_rejection.clone()).map(|(message, at)| (message, now.saturating_sub(at))),
             problem: proxy.problem.clone(),
-            former_member: table.member.filter(|_| proxy.presence == Presence::Absent),
         };
         Some((*number, status))
     }

@@ -1,7 +1,5 @@
 //! The marks of xDS streams, as a barrier sees them.
 
-mod rosters;
-
 use std::sync::atomic::Ordering;
 
 use quorate_model::{Changes, Epoch};
@@ -126,29 +124,13 @@ fn disconnected_stream_lags_until_its_time_is_over_although_its_node_has_another
 }
 
 #[test]
-fn barrier_after_a_restart_waits_only_for_the_services_that_clients_could_read() {
-    let (before, after) = (TestHub::new(), TestHub::new());
-    let session = before.open("shop/db*");
-    (0..21_000).for_each(|number| session.watch(&service(&format!("db{number}"))));
-    let presence = ProxyPresence::of(&before.hub);
-    let is_awaited = || {
-        session.record_served(&service("web"));
-        ProxyPresence::of(&after.hub).set_awaited(presence.with_empty_services(presence.services()));
-        after.status(5).may_be_incomplete
-    };
-    assert!(!is_awaited());
-    session.set_readable(&ReadableServices::All, Revision::ZERO);
-    assert!(is_awaited());
-}
-
-#[test]
-fn service_that_is_leaving_the_file_no_longer_counts_as_stored() {
-    let hub = TestHub::new();
-    let (session, presence) = (hub.open("*/*"), ProxyPresence::of(&hub.hub));
-    let mut stored = Vec::new();
-    for next in [["web", "db"], ["db", "cache"]] {
-        presence.retain_stored(&UsedServices::Listed(next.map(service).into()));
-        stored.push(["web", "db", "cache"].map(|name| session.is_stored(&service(name))));
-    }
-    assert_eq!(stored, [[true, true, false], [false, true, false]]);
+fn silent_client_lags_until_its_bound_is_over() {
+    let (hub, bound) = (TestHub::new(), quorate_model::client_bounds::GRPC_XDS);
+    let silent = hub.open("*/*");
+    silent.await_for(bound);
+    drop(silent);
+    hub.pass(bound - RECONNECT_TIME);
+    assert_eq!(hub.status(5).lagging[0].remaining, Some(RECONNECT_TIME));
+    hub.pass(2 * RECONNECT_TIME);
+    assert_eq!(hub.status(5).lagging, []);
 }

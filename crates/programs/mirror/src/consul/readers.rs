@@ -177,11 +177,10 @@ impl Readers {
         Ok(readers)
     }
 
-    /// A reader that has not reached an index. Indexes above the current one are from before a restore.
-    pub(crate) fn laggard(&self, required: u64) -> Option<&str> {
+    /// The readers that have not reached an index. Indexes above the current one are from before a restore.
+    pub(crate) fn laggards(&self, required: u64) -> impl Iterator<Item = &(String, u64)> {
         let reached = required.min(self.index)..=self.index;
-        let found = self.nodes.iter().find(|(_, index)| !reached.contains(index));
-        found.map(|(name, _)| name.as_str())
+        self.nodes.iter().filter(move |(_, index)| !reached.contains(index))
     }
 }
 
@@ -214,7 +213,7 @@ mod tests {
             let nodes = vec![("a".to_owned(), 9), ("b".to_owned(), acknowledged)];
             let readers = Readers { nodes, index: 9 };
             assert_eq!(
-                readers.laggard(required),
+                readers.laggards(required).next().map(|(name, _)| name.as_str()),
                 lags.then_some("b"),
                 "{acknowledged} of {required}"
             );

@@ -1,6 +1,6 @@
 //! A namespace of Quorate as the source: a watch that is acknowledged by hand.
 
-use std::{cell::Cell, collections::BTreeMap, future::pending, mem, rc::Rc, time::Duration};
+use std::{collections::BTreeMap, future::pending, mem, rc::Rc, time::Duration};
 
 use futures::{
     FutureExt as _, StreamExt as _,
@@ -23,7 +23,6 @@ use crate::{
     Error, ErrorKind, Side,
     consul::NodeMeta,
     copy::{Format, Item, Items, Key},
-    identity::Identity,
 };
 
 /// The largest staleness of a current source: longer than an election.
@@ -79,7 +78,6 @@ struct Cluster {
     namespace: NamespaceName,
     /// Whether the copies get the metadata of their nodes.
     copies_nodes: bool,
-    identity: Rc<Cell<Identity>>,
 }
 
 /// The nodes of the Consul API that have metadata, by name.
@@ -177,15 +175,12 @@ impl Cluster {
         Ok((access, nodes))
     }
 
-    /// Waits until the access, the nodes or the identity differ from those of the running watch, if there is one.
-    async fn prepare_watch(self, known: Option<((Access, Nodes), Identity)>, pause: Duration) -> Result<Start, Error> {
+    /// Waits until the access or the nodes differ from those of the running watch, if there is one.
+    async fn prepare_watch(self, known: Option<(Access, Nodes)>, pause: Duration) -> Result<Start, Error> {
         sleep(pause).await;
         let (access, nodes) = loop {
             match Box::pin(self.access_and_nodes()).await {
-                Ok(found)
-                    if known
-                        .as_ref()
-                        .is_some_and(|it| it.0 == found && it.1 == self.identity.get()) => {}
+                Ok(found) if known.as_ref() == Some(&found) => {}
                 // The running watch notices an outage by itself.
                 Err(error) if known.is_some() && error.kind == ErrorKind::Unavailable => {}
                 result => break result?,
@@ -224,7 +219,6 @@ impl QuorateSource {
             side: Rc::clone(side),
             namespace: namespace.clone(),
             copies_nodes: format.is_consul && *namespace == *SERVICES,
-            identity: Rc::default(),
         };
         Self {
             opening: cluster.clone().prepare_watch(None, Duration::ZERO).boxed_local(),
@@ -267,11 +261,6 @@ impl QuorateSource {
         let watch = self.cluster.client.watch_namespace(no_instances());
         // The first watch reports the same error.
         drop(Watcher::next(self.replaced.insert(watch.acknowledge_by_hand().open())).await);
-    }
-
-    /// Lets the watches state this identity, and follow its changes.
-    pub(crate) fn set_identity(&mut self, identity: &Rc<Cell<Identity>>) {
-        self.cluster.identity = Rc::clone(identity);
     }
 
     pub(crate) fn is_blocking(&self) -> bool {
@@ -352,9 +341,8 @@ impl QuorateSource {
             self.token = *token;
             self.cluster.client = self.cluster.client.with_new_watch_stream();
         }
-        let identity = self.cluster.identity.get();
         let watch = self.cluster.client.watch_namespace(filter());
-        let watch = watch.for_mirror(identity.current, identity.former);
+        let watch = watch.for_mirror();
         let previous = self.watcher.replace(watch.acknowledge_by_hand().open());
         self.replaced = self.replaced.take().or(previous);
         (self.generation, self.has_state) = (self.generation + 1, false);
@@ -364,7 +352,7 @@ impl QuorateSource {
         self.nodes.clone_from(&start.nodes);
         let cluster = self.cluster.clone();
         self.opening = cluster
-            .prepare_watch(Some(((start.access, start.nodes), identity)), RULES_INTERVAL)
+            .prepare_watch(Some((start.access, start.nodes)), RULES_INTERVAL)
             .boxed_local();
         (self.generation == 1).then_some(Event::Listed(start.services))
     }
@@ -474,7 +462,7 @@ fn filter() -> Filter {
     all.with_origin(OriginFilter::Local)
 }
 
-pub(crate) fn no_instances() -> Filter {
+fn no_instances() -> Filter {
     Filter {
         address: Some("mirror.invalid".parse().expect("it is a host name")),
         ..filter()

@@ -3,6 +3,7 @@
 use std::{mem, rc::Rc, time::Duration};
 
 use futures::FutureExt as _;
+use quorate_model::limits;
 use tokio::time::Instant;
 
 use super::{BARRIER_PACE, Done, Schedule, TICK, Worker};
@@ -19,6 +20,9 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(3);
 /// After this time, the log names a lagging reader, and the polls slow down.
 const LAG_TIME: Duration = Duration::from_secs(3);
 
+/// A reader that lags for this time counts as stopped. Until then, it may be waiting for the caches at its target.
+const STOPPED_AFTER: Duration = Duration::from_millis(limits::PROPAGATE_MS_DEFAULT);
+
 pub(super) struct Relay {
     /// Present if this mirror is a reader.
     pub(super) node: Option<Rc<ReaderNode>>,
@@ -30,6 +34,8 @@ pub(super) struct Relay {
     awaited: Option<Awaited>,
     /// The number of the last write that all readers have applied.
     confirmed: Option<u64>,
+    /// The stopped readers with their indexes. They are not waited for until they acknowledge another index.
+    stopped: Vec<(String, u64)>,
 }
 
 /// A checkpoint that waits for readers. Later ones do not replace it, so that a slow reader can reach it.
@@ -53,6 +59,7 @@ impl Relay {
             sent: None,
             awaited: None,
             confirmed: None,
+            stopped: Vec::new(),
         }
     }
 }
@@ -108,13 +115,17 @@ impl Worker<'_> {
             (self.relay.awaited, self.relay.confirmed) = (None, None);
         }
         if let (Ok(readers), Some(awaited)) = (&result, &mut self.relay.awaited) {
-            if let Some(node) = readers.laggard(*awaited.index.get_or_insert(readers.index)) {
+            let required = *awaited.index.get_or_insert(readers.index);
+            if awaited.since.elapsed() >= STOPPED_AFTER {
+                self.relay.stopped = readers.laggards(required).cloned().collect();
+            }
+            if let Some((node, _)) = readers.laggards(required).find(|it| !self.relay.stopped.contains(it)) {
                 let is_late = awaited.since.elapsed() >= LAG_TIME;
                 pause = if is_late { BARRIER_PACE } else { TICK };
                 if is_late && !mem::replace(&mut awaited.is_logged, true) {
                     self.report.detail(format_args!(
-                        "drains at the source have to wait: a mirror with --include-origin lags or is stopped; start \
-                         it, or, if its copies are removed or replaced, deregister the node {node:?} in Consul"
+                        "drains at the source have to wait for up to {STOPPED_AFTER:?}: the mirror with --include-origin that \
+                         has the node {node:?} in Consul lags or is stopped"
                     ));
                 }
             } else if let Some(source) = self.source.quorate() {

@@ -184,6 +184,7 @@ fn damaged_override_and_settings_requests_do_not_panic() {
     let set = (spec(), option::of(1..=31_536_000_000_u64), propagate());
     let set = set.prop_map(|(spec, ms, propagate)| SetOverride {
         force: ms.is_some(),
+        in_advance: ms.is_none(),
         spec,
         expires_after: ms.map(|ms| ExpiresAfter::from_ms(ms).unwrap()),
         propagate,
@@ -268,11 +269,7 @@ fn damaged_watch_requests_do_not_panic() {
             watched,
             from,
             loads,
-            mirror: (
-                (id.get() % 3).try_into().ok(),
-                (id.get() % 5).try_into().ok(),
-                vec!["shop/db*".parse().unwrap(); usize::from(loads)],
-            ),
+            mirror: id.get() % 3 == 0,
         })
     });
     let acknowledge = (subscription(), any::<u64>()).prop_map(|(id, revision)| WatchMessage::Acknowledge {

@@ -36,10 +36,7 @@ pub(super) fn write() -> impl Strategy<Value = Write> {
 }
 
 pub(super) fn propagate() -> impl Strategy<Value = Option<Propagate>> {
-    option::of(
-        (1..=limits::PROPAGATE_MS_MAX)
-            .prop_map(|ms| Propagate::from_ms(ms).unwrap().skipping_long_missing(ms % 2 == 1)),
-    )
+    option::of((1..=limits::PROPAGATE_MS_MAX).prop_map(|ms| Propagate::from_ms(ms).unwrap()))
 }
 
 fn precondition() -> impl Strategy<Value = Precondition> {
@@ -183,10 +180,7 @@ fn propagation_timeout_defaults_to_ten_seconds_and_is_limited_to_five_minutes() 
         let message = pb::DeregisterRequest {
             service: "payments".into(),
             id: "a".into(),
-            propagate: Some(pb::Propagate {
-                timeout_ms,
-                skip_long_missing: false,
-            }),
+            propagate: Some(pb::Propagate { timeout_ms }),
             ..pb::DeregisterRequest::default()
         };
         WithPropagation::<Deregister>::try_from(message).map(|parsed| parsed.propagate.unwrap().as_ms())
@@ -199,10 +193,7 @@ fn propagation_timeout_defaults_to_ten_seconds_and_is_limited_to_five_minutes() 
 #[test]
 fn item_of_a_batch_cannot_wait_for_propagation() {
     use pb::write_batch_request::{Item, item};
-    let propagate = Some(pb::Propagate {
-        timeout_ms: 1,
-        skip_long_missing: false,
-    });
+    let propagate = Some(pb::Propagate { timeout_ms: 1 });
     let (service, id) = ("payments".to_owned(), "a".to_owned());
     let deregister = pb::DeregisterRequest {
         service: service.clone(),

@@ -53,7 +53,7 @@ proptest! {
         let clear = ClearOverride { target: spec.target().clone(), propagate, force: expires_after_ms.is_none() };
         prop_assert_eq!(round_trip::<_, cluster::ClearOverrideRequest>(clear.clone()), clear);
         let expires_after = expires_after_ms.map(|ms| ExpiresAfter::from_ms(ms).unwrap());
-        let set = SetOverride { spec, expires_after, propagate, force: expires_after.is_some() };
+        let set = SetOverride { spec, expires_after, propagate, force: expires_after.is_some(), in_advance: expires_after.is_none() };
         prop_assert_eq!(round_trip::<_, cluster::SetOverrideRequest>(set.clone()), set);
     }
 
@@ -121,10 +121,7 @@ fn errors_name_the_invalid_field_of_an_override() {
         ("reason", |message| message.reason = "x".repeat(257)),
         ("expires_after_ms", |message| message.expires_after_ms = 31_536_000_001),
         ("propagate.timeout_ms", |message| {
-            message.propagate = Some(pb::Propagate {
-                timeout_ms: 300_001,
-                skip_long_missing: false,
-            });
+            message.propagate = Some(pb::Propagate { timeout_ms: 300_001 });
         }),
     ];
     for (field, corrupt) in cases {
@@ -228,6 +225,7 @@ fn version_overrides_survive_the_conversion_and_need_a_service() {
             expires_after: ExpiresAfter::from_ms(5).ok(),
             propagate: None,
             force: true,
+            in_advance: true,
         };
         assert_eq!(round_trip::<_, cluster::SetOverrideRequest>(set.clone()), set);
         let list = ListOverrides {

@@ -118,6 +118,8 @@ const CLUSTER: &[Method] = methods! {
     Operator.ListOverrides      one    Unary  TOKEN          Reads;
     Operator.SetOverride        one    Unary  OPERATE        Changes;
     Operator.ClearOverride      one    Unary  OPERATE        Changes;
+    Operator.SetHostAvailability one   Unary  REGISTER_OR_OPERATE Changes;
+    Operator.AwaitPropagation   one    Unary  OPERATE        Reads;
     Operator.GetServiceSettings one    Unary  READ           Reads;
     Operator.SetServiceSettings one    Unary  OPERATE        Changes;
     Operator.ListGuards         one    Unary  TOKEN          Reads;
@@ -135,7 +137,6 @@ const CLUSTER: &[Method] = methods! {
     Access.EndSessions          one    Unary  ACCESS_MANAGE  Changes;
     Access.RevokeToken          one    Unary  ACCESS_MANAGE  Changes;
     Xds.ListXdsClients          one    Unary  CLUSTER_READ   Reads;
-    Xds.DismissXdsClients       one    Unary  OPERATE        Changes;
     Queries.ListQueries         one    Unary  TOKEN          Reads;
     Queries.PutQuery            one    Unary  REGISTER_OR_OPERATE Changes;
     Quotas.GetUsage             one    Unary  TOKEN          Reads;

@@ -1,14 +1,19 @@
 //! The operator service.
 
+use std::collections::BTreeSet;
+
+use futures::future::OptionFuture;
+use quorate_model::{Generation, HostChange, WatchScope};
 use quorate_proto::{
-    cluster::{self as pb, operator_server},
+    cluster::{self as pb, operator_server, set_host_availability_response::Change},
     convert,
     request::{
-        ClearOverride, DropGuard, GetServiceSettings, ListGuards, ListOverrides, RaiseGuard, SetOverride,
-        SetServiceSettings,
+        AwaitPropagation, ClearOverride, DropGuard, GetServiceSettings, ListGuards, ListOverrides, RaiseGuard,
+        SetOverride, SetServiceSettings, WithPropagation,
     },
+    status::Row,
 };
-use quorate_registry::OverridePage;
+use quorate_registry::{InstanceChanged, OverridePage, WithHeader};
 use tonic::{Request, Response, Status};
 
 use super::{
@@ -35,12 +40,18 @@ impl operator_server::Operator for OperatorService {
             expires_after,
             propagate,
             force,
+            in_advance,
         } = message.try_into()?;
         let wait = PropagationWait::new(&admitted, propagate);
         let scope = registry.scope_of_override(spec.target());
+        let target = spec.target().clone();
+        if !in_advance {
+            registry.require_match(&target, time_left).await.map_err(status)?;
+        }
         let result = registry.set_override(spec, expires_after, force, time_left).await;
         let result = result.map_err(status)?;
-        let propagation = wait.finish(scope, &result.header).await;
+        let laggard = OptionFuture::from(propagate.map(|_| registry.laggard_of_zone(&target))).await;
+        let propagation = wait.finish_all(vec![scope], &result.header, laggard.flatten()).await;
         Ok(Response::new(pb::SetOverrideResponse {
             header: Some(response::header(result.header)),
             changed: response::changed(result.value),
@@ -70,6 +81,44 @@ impl operator_server::Operator for OperatorService {
             header: Some(response::header(result.header)),
             existed: result.value,
             propagation,
+        }))
+    }
+
+    async fn set_host_availability(
+        &self,
+        request: Request<pb::SetHostAvailabilityRequest>,
+    ) -> Result<Response<pb::SetHostAvailabilityResponse>, Status> {
+        let (call, message) = accept_call(request);
+        let WithPropagation::<HostChange> { write, propagate } = message.try_into()?;
+        let time_left = call.time_left();
+        let wait = PropagationWait::new(&call, propagate);
+        let result = call.registry().set_host_availability(&write, time_left).await;
+        let WithHeader { header, value } = result.map_err(status)?;
+        let written = value.instances.iter().filter(|it| it.outcome.is_ok());
+        let services: BTreeSet<_> = written.map(|it| it.key.service_key()).collect();
+        let scopes = services.into_iter().map(|key| WatchScope::Service(key).into());
+        Ok(Response::new(pb::SetHostAvailabilityResponse {
+            propagation: wait.finish_all(scopes.collect(), &header, value.laggard).await,
+            header: Some(response::header(header)),
+            results: value.instances.into_iter().map(change).collect(),
+            skipped_copies: response::count(value.skipped_copies),
+            other_namespaces: response::count(value.other_namespaces),
+        }))
+    }
+
+    async fn await_propagation(
+        &self,
+        request: Request<pb::AwaitPropagationRequest>,
+    ) -> Result<Response<pb::AwaitPropagationResponse>, Status> {
+        let (call, message) = accept_call(request);
+        let AwaitPropagation { service, propagate } = message.try_into()?;
+        let time_left = call.time_left();
+        let wait = PropagationWait::new(&call, Some(propagate));
+        let header = call.registry().current_header(service.clone(), time_left).await;
+        let header = header.map_err(status)?;
+        Ok(Response::new(pb::AwaitPropagationResponse {
+            propagation: wait.finish(WatchScope::Service(service), &header).await,
+            header: Some(response::header(header)),
         }))
     }
 
@@ -180,4 +229,25 @@ impl operator_server::Operator for OperatorService {
             existed: result.value,
         }))
     }
+}
+
+fn change(instance: InstanceChanged) -> Change {
+    let mut change = Change {
+        namespace: instance.key.namespace.into(),
+        service: instance.key.service.into(),
+        id: instance.key.id.into(),
+        overridden: instance.is_overridden,
+        ..Change::default()
+    };
+    match instance.outcome.map_err(status) {
+        Ok(done) => {
+            change.generation = done.generation.map_or(0, Generation::get);
+            change.changed = response::changed(done.effect);
+        }
+        Err(error) => {
+            Row::of(&error).word.clone_into(&mut change.reason);
+            error.message().clone_into(&mut change.message);
+        }
+    }
+    change
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::join_all;
 use quorate_gateway::Call;
 use quorate_model::{Propagate, SessionId};
 use quorate_proto::registry::{self as pb, propagation as parts};
@@ -35,13 +36,27 @@ impl<'a> PropagationWait<'a> {
 
     /// Waits for the propagation of the write. `written` is its response header, and `scope` the scope of its changes.
     pub(super) async fn finish(self, scope: impl Into<WrittenScope>, written: &Header) -> Option<pb::Propagation> {
+        self.finish_all(vec![scope.into()], written, None).await
+    }
+
+    /// The same for the writes of several scopes. `laggard` is a further reason why traffic has not left.
+    pub(super) async fn finish_all(
+        self,
+        scopes: Vec<WrittenScope>,
+        written: &Header,
+        laggard: Option<Laggard>,
+    ) -> Option<pb::Propagation> {
         let (wait, until) = self.requested?;
-        let time_left = until.saturating_sub(self.registry.clock().now());
-        let propagation = self
-            .registry
-            .await_propagation(scope.into(), written, wait, time_left)
-            .await;
-        Some(to_wire(propagation))
+        let barriers = scopes.into_iter().map(|scope| {
+            let time_left = until.saturating_sub(self.registry.clock().now());
+            self.registry.await_propagation(scope, written, wait, time_left)
+        });
+        let mut all = Propagation::default();
+        all.extend(laggard);
+        for propagation in join_all(barriers).await {
+            all.merge(propagation);
+        }
+        Some(to_wire(all))
     }
 }
 
@@ -50,11 +65,13 @@ fn to_wire(propagation: Propagation) -> pb::Propagation {
         laggards,
         laggard_count,
         acknowledged,
+        skipped,
     } = propagation;
     pb::Propagation {
         laggards: laggards.into_iter().map(laggard).collect(),
         laggard_count: count(laggard_count),
         acknowledged_count: count(acknowledged),
+        skipped: skipped.into_iter().map(laggard).collect(),
     }
 }
 
@@ -72,7 +89,7 @@ fn session(session: LaggingSession) -> parts::Session {
         session_id: session.session.map_or(0, SessionId::get),
         address: session.address,
         acknowledged_revision: session.acknowledged.get(),
-        connected: session.connected,
+        connected: session.remaining.is_none(),
     }
 }
 
@@ -89,12 +106,8 @@ mod tests {
             session: Some(9.try_into().unwrap()),
             address: "10.0.0.7:4711".to_owned(),
             acknowledged: Revision::new(41),
-            connected: true,
+            remaining: None,
             rejection: None,
-            former_member: None,
-            is_mirror: false,
-            mirror_token: None,
-            is_long_missing: false,
         };
         let laggard = |session: Option<LaggingSession>| Laggard {
             member: MemberId::FIRST,
@@ -110,6 +123,7 @@ mod tests {
             laggards: vec![laggard(None), laggard(Some(waiting)), laggard(Some(nameless))],
             laggard_count: 70_000,
             acknowledged: 5,
+            skipped: Vec::new(),
         });
         let named: Vec<_> = message.laggards.iter().map(|laggard| &laggard.session).collect();
         let session = parts::Session {

@@ -8,7 +8,7 @@ mod state_transfer;
 #[cfg(test)]
 mod tests;
 
-pub(super) use client_stream::{member_stopping, responses};
+pub(super) use client_stream::{member_cut_off, member_stopping, responses};
 pub(super) use encode::reset_reason;
 pub(super) use requests::{requests, stream_permit};
 

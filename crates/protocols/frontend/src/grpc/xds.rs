@@ -1,12 +1,11 @@
-//! The service that lists and dismisses xDS clients.
+//! The service that lists xDS clients.
 
-use quorate_model::{Address, MemberAddress, MemberId, NamespaceName, PageRequest, ServiceKey};
+use quorate_model::{PageRequest, ServiceKey};
 use quorate_proto::{
     cluster::{self as pb, xds_server},
-    convert::{FieldContext as _, InvalidField},
     status::Reason,
 };
-use quorate_registry::{Dismissal, ProxyStatus, WithHeader};
+use quorate_registry::{ProxyStatus, WithHeader};
 use tonic::{Request, Response, Status};
 
 use super::{admission::accept, error::status, response};
@@ -33,35 +32,6 @@ impl xds_server::Xds for XdsService {
             next_page_token: next.map(|number| number.to_string()).unwrap_or_default(),
         }))
     }
-
-    async fn dismiss_xds_clients(
-        &self,
-        request: Request<pb::DismissXdsClientsRequest>,
-    ) -> Result<Response<pb::DismissXdsClientsResponse>, Status> {
-        let (registry, message, time_left) = accept(request);
-        let call = registry.dismiss_proxies(dismissal(&message)?, time_left);
-        let WithHeader { header, value } = call.await.map_err(status)?;
-        Ok(Response::new(pb::DismissXdsClientsResponse {
-            header: Some(response::header(header)),
-            dismissed: response::count(value),
-        }))
-    }
-}
-
-fn dismissal(message: &pb::DismissXdsClientsRequest) -> Result<Dismissal, InvalidField> {
-    let namespace = match message.namespace.as_str() {
-        "" => NamespaceName::default(),
-        name => name.parse().field("namespace")?,
-    };
-    let service = (!message.service.is_empty()).then(|| message.service.parse().field("service"));
-    let address = match (message.address.as_str(), message.address.parse::<MemberAddress>()) {
-        ("", _) => return Err(InvalidField::missing("address", "the address of the clients, or \"*\"")),
-        ("*", _) => None,
-        (_, Ok(with_port)) => Some(with_port.to_string()),
-        (host, Err(_)) => Some(host.parse::<Address>().field("address")?.to_string()),
-    };
-    let service = service.transpose()?.map(|service| ServiceKey { namespace, service });
-    Ok(Dismissal { service, address })
 }
 
 fn client(stream: ProxyStatus) -> pb::XdsClient {
@@ -84,7 +54,6 @@ fn client(stream: ProxyStatus) -> pb::XdsClient {
         rejecting: stream.is_rejecting,
         last_rejection: last_rejection.unwrap_or_default(),
         last_rejection_ms: rejected_ago.map(response::ms),
-        former_member_id: stream.former_member.map_or(0, MemberId::get),
         problem: stream.problem.unwrap_or_default(),
     }
 }

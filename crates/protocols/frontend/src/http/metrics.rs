@@ -390,11 +390,6 @@ fn record_xds(counts: &ProxyCounts) {
         "xDS streams whose client lacks a resource because it has rejected the response",
         float(counts.rejecting),
     );
-    set_gauge(
-        "quorate_xds_missing_clients",
-        "xDS clients that fail barriers",
-        float(counts.missing),
-    );
 }
 
 fn record_expiring_token(id: TokenId, left: Duration) {

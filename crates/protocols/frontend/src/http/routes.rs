@@ -113,7 +113,15 @@ const KEYS: [Route; 18] = [
     delete("/v1/locks/{key}", "registry.v1.Locks/ReleaseLock"),
 ];
 
-const OPERATOR: [Route; 6] = [
+const OPERATOR: [Route; 8] = [
+    post(
+        "/v1/hosts/{address}/availability",
+        "cluster.v1.Operator/SetHostAvailability",
+    ),
+    get(
+        "/v1/services/{service}/propagation",
+        "cluster.v1.Operator/AwaitPropagation",
+    ),
     get("/v1/overrides", "cluster.v1.Operator/ListOverrides"),
     put("/v1/overrides", "cluster.v1.Operator/SetOverride").nested("target"),
     delete("/v1/overrides", "cluster.v1.Operator/ClearOverride").nested("target"),
@@ -131,7 +139,7 @@ const GOVERNANCE: [Route; 6] = [
     get("/v1/service-metrics", "cluster.v1.Governance/ListServiceMetrics"),
 ];
 
-const CLUSTER: [Route; 22] = [
+const CLUSTER: [Route; 21] = [
     get("/v1/status", "cluster.v1.Cluster/Status"),
     get("/v1/members", "cluster.v1.Cluster/ListMembers"),
     post("/v1/members", "cluster.v1.Cluster/AddMember"),
@@ -147,7 +155,6 @@ const CLUSTER: [Route; 22] = [
     post("/v1/upgrade/finish", "cluster.v1.Cluster/FinishUpgrade"),
     get("/v1/snapshot", "cluster.v1.Cluster/SaveSnapshot").kind(Kind::File),
     get("/v1/xds/clients", "cluster.v1.Xds/ListXdsClients"),
-    post("/v1/xds/dismiss", "cluster.v1.Xds/DismissXdsClients"),
     get("/v1/origins", "cluster.v1.Mirrors/ListOrigins"),
     get("/v1/origins/{origin}/copies", "cluster.v1.Mirrors/ListCopies"),
     post("/v1/origins/{origin}/copies", "cluster.v1.Mirrors/WriteCopies"),

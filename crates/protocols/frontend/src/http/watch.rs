@@ -128,10 +128,9 @@ fn service_requests(fields: Map<String, Json>) -> Result<Vec<Vec<u8>>, Failure> 
         OPEN_FIELDS.iter().any(|field| field.eq_ignore_ascii_case(&name))
     };
     let (open, mut fields): (Map<_, _>, Map<_, _>) = fields.into_iter().partition(|(name, _)| is_of_open(name));
-    let is_of_mirror = |name: &String| name.starts_with("mirror") || name.starts_with("former");
-    if fields.keys().any(is_of_mirror) {
+    if fields.contains_key("mirror") {
         let problem = "a mirror acknowledges events itself, which needs a gRPC stream";
-        return Err(InvalidField::new("mirror_id", InvalidValue::new("parameter", problem)).into());
+        return Err(InvalidField::new("mirror", InvalidValue::new("parameter", problem)).into());
     }
     if !fields.contains_key("service") && !fields.contains_key("prefix") {
         fields.insert("all".to_owned(), json!({}));

@@ -64,12 +64,6 @@ impl Stream {
             Variant::Delta => self.change_names(kind, &request, is_first),
         };
         let counted = self.count_names();
-        if let Some(session) = self
-            .session_id
-            .filter(|_| counted.is_ok() && is_first && kind == Kind::Endpoints)
-        {
-            self.shared.evictions.record_return(session);
-        }
         let is_rejecting = self.types.iter().any(|it| it.subscriptions.has_rejected());
         self.session.set_rejecting(is_rejecting);
         drop(request);

@@ -5,11 +5,10 @@ use std::{mem, sync::Arc, time::Duration};
 use axum::body::Body;
 use futures::FutureExt as _;
 use quorate_gateway::{Error, WAITING_LEN_MIN};
-use quorate_model::ServiceKey;
 use quorate_registry::ReadableCatalog;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
-use super::{Reason, Stream, shutting_down};
+use super::Stream;
 use crate::{
     endpoints::EndpointList,
     localities::{Localities, Program},
@@ -19,9 +18,6 @@ use crate::{
     response::{Response, Version},
     wildcard::LISTED_MAX,
 };
-
-/// How long endpoints wait until a restart would know their service. Clients give up on a resource after 15 s.
-const STORE_TIME: Duration = Duration::from_secs(10);
 
 /// The processor time for a resource, for an instance or a service that is examined, and for a byte of a response.
 const TIME_PER_RESOURCE: Duration = Duration::from_micros(3);
@@ -59,7 +55,7 @@ impl Stream {
             let wait = self.memory_wait.next(&self.call, &resources.subscriptions);
             admitted = wait.now_or_never().transpose()?;
         }
-        let mut response = loop {
+        let response = loop {
             self.take_changes(kind).await?;
             let resources = &mut self.types[kind as usize];
             let needs_response = mem::take(&mut resources.needs_response);
@@ -70,19 +66,16 @@ impl Stream {
             if needs_response || !response.is_empty() {
                 break response;
             }
-            self.wait_until_stored(&response.unstored).await?;
         };
         self.count_names()?;
         self.last_nonce += 1;
         let nonce = self.last_nonce.to_string();
         self.subscriptions(kind).await_reply(nonce.clone());
         self.shared.responses.add(1);
-        let unstored = mem::take(&mut response.unstored);
         let message = response.encode(self.variant, nonce);
         let len = message.len();
         // Before other streams run, so that they see its memory.
         let body = self.call.stream_message(message);
-        self.wait_until_stored(&unstored).await?;
         self.spend(len, TIME_PER_BYTE).await;
         Ok(Some(body))
     }
@@ -159,12 +152,6 @@ impl Stream {
                 .lists
                 .get(self.call.registry(), catalog, &name, &self.layout);
             let list = self.without_needless_spares(&name, list);
-            if let Some(service) = name.service.as_ref().filter(|_| list.has_instances) {
-                self.session.record_served(service);
-                if !self.session.is_stored(service) {
-                    response.unstored.push(service.clone());
-                }
-            }
             if let Some(lifetime) = list.lifetime {
                 self.subscriptions(Kind::Endpoints).recheck_within(&name, lifetime);
             }
@@ -195,19 +182,6 @@ impl Stream {
         }
         response.version_suffix = self.slots.version_suffix();
         self.confirm(unchanged.iter().map(AsRef::as_ref), false);
-    }
-
-    /// Ends the stream if the disk fails or hangs: after a restart, barriers would not wait for the client.
-    async fn wait_until_stored(&mut self, services: &[ServiceKey]) -> Result<(), Error> {
-        if services.is_empty() {
-            return Ok(());
-        }
-        let stored = timeout(STORE_TIME, self.session.wait_until_stored(services));
-        let stored = Box::pin(self.stopping.run_until_cancelled(stored))
-            .await
-            .ok_or_else(shutting_down)?;
-        let message = "this member cannot write to its data directory: keep the endpoints, and try another member";
-        stored.map_err(|_| Error::new(Reason::NotReady, message))
     }
 
     /// A client that has never had endpoints of a name needs no spare localities, which would obscure its error.

@@ -32,6 +32,27 @@ pub(super) fn operator_rows() -> Vec<Row> {
             },
         ),
         row(
+            "cluster.v1.Operator/SetHostAvailability",
+            &["read default/payments", "operate default/payments"],
+            ".......x",
+            Effect::Writes,
+            cl::SetHostAvailabilityRequest {
+                address: super::ADDRESS.to_owned(),
+                availability: quorate_proto::registry::Availability::Draining.into(),
+                ..cl::SetHostAvailabilityRequest::default()
+            },
+        ),
+        row(
+            "cluster.v1.Operator/AwaitPropagation",
+            operate,
+            ".......x",
+            responds(),
+            cl::AwaitPropagationRequest {
+                service: SERVICE.to_owned(),
+                ..cl::AwaitPropagationRequest::default()
+            },
+        ),
+        row(
             "cluster.v1.Operator/ListOverrides",
             read,
             "......xx",
@@ -118,28 +139,7 @@ pub(super) fn governance_rows() -> Vec<Row> {
             request,
         )
     };
-    let dismissal = |service: &str, rules| {
-        let request = cl::DismissXdsClientsRequest {
-            namespace: String::new(),
-            service: service.to_owned(),
-            address: "*".to_owned(),
-        };
-        row(
-            "cluster.v1.Xds/DismissXdsClients",
-            rules,
-            ".......x",
-            responds(),
-            request,
-        )
-    };
-    vec![
-        callers(SERVICE),
-        callers(""),
-        dismissal(SERVICE, operate),
-        dismissal("", &["operate */*"]),
-        metrics(SERVICE),
-        metrics(""),
-    ]
+    vec![callers(SERVICE), callers(""), metrics(SERVICE), metrics("")]
 }
 
 pub(super) fn timeline_rows() -> Vec<Row> {

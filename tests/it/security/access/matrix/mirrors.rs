@@ -49,10 +49,7 @@ pub(super) fn mirror_rows() -> Vec<Row> {
     let wait = cl::AwaitCopiesRequest {
         origin: origin(),
         service: SERVICE.to_owned(),
-        propagate: Some(reg::Propagate {
-            timeout_ms: 1,
-            skip_long_missing: false,
-        }),
+        propagate: Some(reg::Propagate { timeout_ms: 1 }),
         ..cl::AwaitCopiesRequest::default()
     };
     let mut claim = cl::ClaimOriginRequest::default();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_consensus::ProposeError;
-use quorate_model::{Leadership, LeaseId, Revision, limits};
+use quorate_model::{FeatureLevel, Leadership, LeaseId, Revision, limits};
 use quorate_state::{Command, Outcome};
 use tokio::time::{Instant, sleep};
 
@@ -50,7 +50,18 @@ async fn lapse_due_leases(lessor: &Lessor, leadership: Leadership) -> bool {
         let (view, now) = (shared.consensus.view(), shared.clock.now());
         shared.table().take_due(&view, now, PENDING_CHANGES_MAX)
     };
-    shared.propose_lapses(leadership, &due).await;
+    let knows_restores = shared.consensus.view().feature_level() >= FeatureLevel::LAST_RESORT;
+    let (restored, others): (Vec<_>, Vec<_>) = {
+        let table = shared.table();
+        due.iter().partition(|id| knows_restores && table.is_from_backup(**id))
+    };
+    let by = leadership;
+    shared
+        .propose_lapses(&restored, |leases| Command::LapseRestoredLeases { by, leases })
+        .await;
+    shared
+        .propose_lapses(&others, |leases| Command::LapseLeases { by, leases })
+        .await;
     shared.settle_lapses(&due).await;
     !due.is_empty()
 }
@@ -81,7 +92,7 @@ pub(super) fn pack_entries(
 
 impl Shared {
     /// Proposes lapses, and waits until the outcome of all of them is known and applied.
-    async fn propose_lapses(&self, leadership: Leadership, leases: &[LeaseId]) {
+    async fn propose_lapses(&self, leases: &[LeaseId], to_command: impl Fn(Vec<(LeaseId, Revision)>) -> Command) {
         let view = self.consensus.view();
         let live = |id: &LeaseId| {
             let record = view.lease(*id).filter(|record| record.lapsed().is_none())?;
@@ -90,7 +101,7 @@ impl Shared {
         let instance_count = |id: LeaseId| view.lease(id).map_or(0, |it| it.instance_count() + it.key_count());
         for leases in pack_entries(leases.iter().filter_map(live), instance_count) {
             let count = leases.len();
-            let command = Command::LapseLeases { by: leadership, leases };
+            let command = to_command(leases);
             let Ok(encoded) = command.encode() else {
                 continue;
             };

@@ -31,7 +31,8 @@ pub(super) const LEASES_PER_PART: usize = 16_384;
 /// Then waits for [`GRACE`].
 pub(super) async fn run(shared: &Shared, leadership: Leadership) {
     let voter_sets = shared.consensus.voter_sets();
-    if shared.merge_from_majority(leadership, &voter_sets).await {
+    let has_all_renewals = shared.merge_from_majority(leadership, &voter_sets).await;
+    if has_all_renewals {
         tracing::info!(tenure = %leadership, "this member has all renewals that earlier leaders acknowledged");
     } else {
         shared.reset_leases().await;
@@ -49,6 +50,10 @@ pub(super) async fn run(shared: &Shared, leadership: Leadership) {
     shared.table().mark_complete(index);
     shared.is_complete.send_replace(Some(leadership));
     sleep(GRACE).await;
+    if !has_all_renewals {
+        // Only now, so that the clocks of the other voters are known.
+        shared.table().set_outage(shared.consensus.since_earlier_leaders());
+    }
 }
 
 impl Shared {
@@ -102,10 +107,10 @@ impl Shared {
 
     /// Restarts the TTL of every lease.
     async fn reset_leases(&self) {
+        self.table().begin_reset(self.clock.now());
         let mut after = None;
         loop {
-            let now = self.clock.now();
-            after = self.table().reset(after, LEASES_PER_CHUNK, now);
+            after = self.table().reset(after, LEASES_PER_CHUNK);
             if after.is_none() {
                 return;
             }

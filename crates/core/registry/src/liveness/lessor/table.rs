@@ -39,6 +39,9 @@ use renewal_log::RenewalLog;
 /// How long a member that does not lead waits before it checks a lease again that seems to have lapsed.
 const RECHECK_MS: u64 = 1_000;
 
+/// The longest grace after an outage: the longest back-off of gRPC, 120 s with 20 % of jitter, and time to connect.
+const GRACE_MAX: Duration = Duration::from_secs(150);
+
 /// The renewals that this member has stored.
 #[derive(Debug)]
 pub(super) struct LeaseTable {
@@ -66,6 +69,10 @@ pub(super) struct LeaseTable {
     updates: Option<RenewalLog>,
     /// The number of load changes. As long as it is 0, no holder has ever reported a load.
     load_changes: Arc<AtomicU64>,
+    /// The last restart of all TTLs by this member, on the lease clock.
+    reset_ms: u64,
+    /// The length of the outage before it. Absent if it has followed a restore.
+    outage: Option<Duration>,
 }
 
 /// The renewals of one lease. Kept small, because there may be a million.
@@ -164,6 +171,8 @@ impl LeaseTable {
             membership_index: 0,
             updates: None,
             load_changes: Arc::default(),
+            reset_ms: 0,
+            outage: Some(Duration::ZERO),
         }
     }
 
@@ -301,7 +310,14 @@ impl LeaseTable {
             let Some(entry) = self.entries.get_mut(&id).filter(|entry| entry.phase == LapsePhase::Due) else {
                 continue;
             };
-            let at_ms = entry.ttl.map_or(now_ms, |ttl| deadline_ms(entry.renewed_ms, ttl));
+            let mut at_ms = entry.ttl.map_or(now_ms, |ttl| deadline_ms(entry.renewed_ms, ttl));
+            // After an outage, clients are backing off. Locks and the claims of mirrors keep their bounds.
+            let is_registration = state
+                .lease(id)
+                .is_some_and(|it| it.strict().is_none() && !it.holds_copies());
+            if is_registration && entry.renewed_ms == self.reset_ms {
+                at_ms = at_ms.max(self.reset_ms + as_ms(self.outage.unwrap_or_default().min(GRACE_MAX)));
+            }
             if at_ms > now_ms {
                 entry.phase = LapsePhase::Idle;
                 entry.schedule_check(id, at_ms, &mut self.wheel);
@@ -547,14 +563,28 @@ impl LeaseTable {
         }
     }
 
+    /// Begins a restart of all TTLs.
+    pub(super) fn begin_reset(&mut self, now: Duration) {
+        self.reset_ms = self.clock.read_ms(now);
+    }
+
+    /// Sets the length of the outage before that restart, for which registrations do not lapse until they are renewed.
+    pub(super) fn set_outage(&mut self, outage: Option<Duration>) {
+        self.outage = outage;
+    }
+
+    /// Whether a lease was not renewed since the cluster was restored.
+    pub(super) fn is_from_backup(&self, id: LeaseId) -> bool {
+        self.outage.is_none() && self.entries.get(&id).is_some_and(|it| it.renewed_ms == self.reset_ms)
+    }
+
     /// Restarts the TTL of at most `limit` leases after `after`. Returns the last of them if there may be more.
-    pub(super) fn reset(&mut self, after: Option<LeaseId>, limit: usize, now: Duration) -> Option<LeaseId> {
-        let now_ms = self.clock.read_ms(now);
+    pub(super) fn reset(&mut self, after: Option<LeaseId>, limit: usize) -> Option<LeaseId> {
         let start = after.map_or(Unbounded, Excluded);
         let mut last = None;
         let mut visited = 0;
         for (id, entry) in self.entries.range_mut((start, Unbounded)).take(limit) {
-            (entry.renewed_ms, entry.is_estimate) = (now_ms, false);
+            (entry.renewed_ms, entry.is_estimate) = (entry.renewed_ms.max(self.reset_ms), false);
             last = Some(*id);
             visited += 1;
         }

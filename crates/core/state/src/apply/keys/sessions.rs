@@ -73,7 +73,7 @@ pub(crate) fn end_failed_sessions(state: &mut State, command: &Command, events: 
     }
     let mut changed: BTreeSet<&InstanceKey> = events.iter().filter_map(Event::instance_key).collect();
     // Under a guard, the lapse of a timer has no event.
-    if let Command::LapseLeases { leases, .. } = command {
+    if let Command::LapseLeases { leases, .. } | Command::LapseRestoredLeases { leases, .. } = command {
         let checks = leases
             .iter()
             .filter_map(|(id, _)| state.check_deadlines().check_of(*id));

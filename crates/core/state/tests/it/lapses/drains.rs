@@ -1,12 +1,12 @@
 //! Drains with a time limit, and availability across registrations.
 
-use quorate_model::{Availability, FeatureLevel, Generation, LeaseId, Lifetime, LogTime};
+use quorate_model::{Availability, Endpoint, FeatureLevel, Generation, LeaseId, Lifetime, LogTime};
 use quorate_state::{Command, Effect, Event, MutationOutcome, Outcome};
 
 use super::{is_returned, lapsed, leased, passed};
 use crate::samples::{
     Node, deregister, drain, key, lapse, register, register_with_lease, register_with_lifetime, set_availability,
-    snapshot_round_trip, spec_of, take_over, ttl,
+    snapshot_round_trip, spec, spec_of, take_over, ttl,
 };
 
 #[test]
@@ -98,6 +98,31 @@ fn registration_neither_enables_an_instance_nor_ends_its_drain() {
     node.apply(&set_availability("a", Availability::Disabled, None));
     node.apply(&register("a", spec_of(80, "other", 1)));
     assert!(!is_returned(&node, "a"));
+}
+
+#[test]
+fn drain_stays_with_its_host_and_not_with_its_name() {
+    let at = |address: &str, owner, incarnation| {
+        let mut parts = spec_of(80, owner, incarnation).into_parts();
+        let endpoint = Endpoint {
+            address: address.parse().unwrap(),
+            ..parts.endpoints.as_slice()[0].clone()
+        };
+        parts.endpoints = vec![endpoint].try_into().unwrap();
+        spec(parts)
+    };
+    for (successor, is_enabled) in [
+        (at("10.0.0.2", "pod", 1), false),
+        (at("10.0.0.1", "pod", 2), false),
+        (at("10.0.0.2", "pod", 2), true),
+        (at("10.0.0.1", "other", 2), true),
+    ] {
+        let mut node = Node::at_level(FeatureLevel::DRAIN_HOLDERS);
+        node.apply(&register("a", at("10.0.0.1", "pod", 1)));
+        node.apply(&drain("a", 700));
+        node.apply(&take_over("a", successor.clone()));
+        assert_eq!(is_returned(&node, "a"), is_enabled, "{successor:?}");
+    }
 }
 
 /// A node whose instance "a" of "pod" has got this command, and has then expired.

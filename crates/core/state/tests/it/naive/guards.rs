@@ -6,7 +6,7 @@ use quorate_model::{
 };
 use quorate_state::{Effect, Event, Guard, Outcome};
 
-use super::{Applied, Naive, NaiveFault, NaiveGuard, NaiveGuardState, NaiveLease};
+use super::{Applied, Naive, NaiveFault, NaiveGuard, NaiveGuardState, NaiveLease, instances::shared};
 
 /// Numbers of instances in a scope.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -235,11 +235,24 @@ impl Naive {
             .into_iter()
             .filter(|scope| self.applies_to(scope, instance));
         let mut guards = scopes.filter_map(|scope| self.raised(&scope));
-        if self.is_known_to_guards(instance) && guards.any(|guard| is_suspect_by(&guard, &lapse)) {
+        let is_needed = self.level < 5 || self.lacks_live_instances(&instance.key.service_key());
+        let returns =
+            |guard: Guard| is_suspect_by(&guard, &lapse) && (is_needed || guard.cause == GuardCause::Operator);
+        if self.is_known_to_guards(instance) && guards.any(returns) {
             Liveness::Suspect
         } else {
             Liveness::Lapsed
         }
+    }
+
+    fn lacks_live_instances(&self, service: &ServiceKey) -> bool {
+        let gets_traffic = |instance: &&InstanceParts| {
+            instance.key.service_key() == *service
+                && instance.lapse.is_none()
+                && self.effective_state(instance).gets_traffic(&shared(instance))
+        };
+        let minimum = self.settings_of(&GuardScope::Service(service.clone())).protect_minimum;
+        self.instances.iter().filter(gets_traffic).count() < usize::from(minimum.get()).max(1)
     }
 
     fn settings_of(&self, scope: &GuardScope) -> ServiceSettings {

@@ -96,7 +96,14 @@ impl Naive {
         let retained = retained
             .map(|(it, _)| it)
             .filter(|it| it.spec.holder() == spec.holder());
-        let earlier = old.as_ref().or(retained.as_ref());
+        let is_same_host = |old: &&InstanceParts| {
+            let (before, after) = (old.spec.holder(), spec.holder());
+            let address = |spec: &InstanceSpec| spec.endpoints().as_slice().first().map(|it| it.address.clone());
+            (before.incarnation.is_some() && before == after)
+                || (before.owner == after.owner && address(&old.spec) == address(&spec))
+        };
+        let drained = old.as_ref().filter(|old| self.level < 5 || is_same_host(old));
+        let earlier = drained.or(retained.as_ref());
         let next = InstanceParts {
             key: key.clone(),
             checks,

@@ -28,7 +28,7 @@ use crate::grpc::{
     error::status,
     response,
     streaming::Responses,
-    watches::{member_stopping, requests, reset_reason, stream_permit},
+    watches::{member_cut_off, member_stopping, requests, reset_reason, stream_permit},
 };
 
 /// The path of the method.
@@ -44,6 +44,7 @@ struct ClientStream {
     has_session: bool,
     is_half_closed: bool,
     watch: KeyWatch,
+    cut_off: CancellationToken,
     stopping: CancellationToken,
 }
 
@@ -90,6 +91,7 @@ async fn open(
     let (header, watch) = opened.map_err(status)?;
     let header = Some(response::header(header));
     let stream = ClientStream {
+        cut_off: call.registry().cut_off(),
         call,
         requests,
         has_session,
@@ -108,6 +110,7 @@ impl ClientStream {
             let request = tokio::select! {
                 biased;
                 () = self.stopping.cancelled() => return Err(member_stopping()),
+                () = self.cut_off.cancelled() => return Err(member_cut_off()),
                 request = self.requests.next(), if !self.is_half_closed => request.transpose()?,
                 update = self.watch.next() => {
                     match update.map_err(status)? {

@@ -55,11 +55,12 @@ struct ClientStream<S> {
     state_transfer: Option<StateTransfer>,
 }
 
-/// The requests of the client, and the shutdown of this member. Both are far rarer than updates.
+/// The requests of the client, and the events of this member that end the stream. All are far rarer than updates.
 struct Input<S> {
     /// Absent after the client has half-closed a stream that continues.
     requests: Option<S>,
     stopping: Pin<Box<WaitForCancellationFutureOwned>>,
+    cut_off: Pin<Box<WaitForCancellationFutureOwned>>,
     gate: PollGate,
 }
 
@@ -127,6 +128,7 @@ where
         input: Input {
             requests: Some(requests),
             stopping: Box::pin(stopping.cancelled_owned()),
+            cut_off: Box::pin(call.registry().cut_off().cancelled_owned()),
             gate: PollGate::default(),
         },
         ends_at_half_close,
@@ -152,14 +154,21 @@ pub(in crate::grpc) fn member_stopping() -> Status {
     Reason::Stopping.status("this member is shutting down: resume at another member from the last received revision")
 }
 
+pub(in crate::grpc) fn member_cut_off() -> Status {
+    Reason::NoQuorum.status("this member has no contact with a quorum: keep the state, and resume at another member")
+}
+
 // === impl Input ===
 
 impl<S: Stream<Item = Message> + Unpin> Input<S> {
-    /// The next request; none, once, when the client half-closes the stream; an error when this member stops.
+    /// The next request; none, once, when the client half-closes the stream; an error when this member ends it.
     fn poll_request(&mut self, cx: &Context<'_>) -> Poll<Option<Message>> {
         self.gate.poll(cx, |cx| {
             if self.stopping.as_mut().poll(cx).is_ready() {
                 return Poll::Ready(Some(Err(member_stopping())));
+            }
+            if self.cut_off.as_mut().poll(cx).is_ready() {
+                return Poll::Ready(Some(Err(member_cut_off())));
             }
             let requests = self.requests.as_mut();
             requests.map_or(Poll::Pending, |requests| requests.poll_next_unpin(cx))

@@ -34,7 +34,6 @@ fn status() -> WithHeader<NodeStatus> {
         proxies: ProxyCounts {
             streams: 9,
             rejecting: 1,
-            missing: 2,
         },
         sessions: 50,
         subscriptions: 60,
@@ -255,7 +254,6 @@ const LINES: &[&str] = &[
     "quorate_key_history_bytes 9000",
     "quorate_xds_streams 9",
     "quorate_xds_streams_rejecting 1",
-    "quorate_xds_missing_clients 2",
 ];
 
 #[test]

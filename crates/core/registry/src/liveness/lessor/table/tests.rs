@@ -381,8 +381,9 @@ fn reset_restarts_the_ttl_of_every_lease() {
     node.advance(Duration::from_secs(9));
     node.table.start_leading();
     let mut after = None;
+    node.table.begin_reset(node.now);
     loop {
-        after = node.table.reset(after, 2, node.now);
+        after = node.table.reset(after, 2);
         if after.is_none() {
             break;
         }
@@ -393,6 +394,27 @@ fn reset_restarts_the_ttl_of_every_lease() {
     let mut due = node.due();
     due.sort_unstable();
     assert_eq!(due, ids);
+}
+
+#[test]
+fn registrations_get_a_grace_as_long_as_the_outage_until_their_first_renewal() {
+    for (outage_s, grace_s) in [(Some(85), 85), (Some(3_600), 150), (Some(2), 10), (None, 10)] {
+        let mut node = Node::new();
+        let (silent, renewed) = (node.grant(), node.grant());
+        node.table.start_leading();
+        node.table.begin_reset(node.now);
+        node.table.reset(None, 9);
+        node.table.set_outage(outage_s.map(Duration::from_secs));
+        node.advance(Duration::from_millis(250));
+        node.renew(renewed);
+        let from_backup = [silent, renewed].map(|id| node.table.is_from_backup(id));
+        assert_eq!(from_backup, [outage_s.is_none(), false]);
+
+        node.advance(Duration::from_secs(grace_s - 1));
+        assert_eq!(node.due(), Vec::from_iter((grace_s > 10).then_some(renewed)));
+        node.advance(Duration::from_secs(2));
+        assert!(node.due().contains(&silent), "{outage_s:?}");
+    }
 }
 
 #[test]
