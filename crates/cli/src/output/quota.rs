@@ -68,6 +68,7 @@ struct QuotaView {
     max_keys: Option<u64>,
     max_bytes: Option<u64>,
     usage: UsageView,
+    keys_hidden: bool,
 }
 
 /// The usage of a limit, by the cluster or by a token.
@@ -99,8 +100,12 @@ const QUOTA_COLUMNS: &[Column<QuotaView>] = &[
     Column::new("INSTANCES", |row| {
         used_of(row.usage.instances, row.max_instances, number)
     }),
-    Column::new("KEYS", |row| used_of(row.usage.keys, row.max_keys, number)),
-    Column::new("BYTES", |row| used_of(row.usage.bytes, row.max_bytes, size)),
+    Column::new("KEYS", |row| {
+        row.unless_hidden(used_of(row.usage.keys, row.max_keys, number))
+    }),
+    Column::new("BYTES", |row| {
+        row.unless_hidden(used_of(row.usage.bytes, row.max_bytes, size))
+    }),
 ];
 
 /// The table of the largest prefixes of keys, if there are any.
@@ -161,6 +166,12 @@ impl From<Usage> for UsageView {
     }
 }
 
+impl QuotaView {
+    fn unless_hidden(&self, text: String) -> String {
+        if self.keys_hidden { "unknown".to_owned() } else { text }
+    }
+}
+
 impl From<&Quota> for QuotaView {
     fn from(quota: &Quota) -> Self {
         Self {
@@ -169,6 +180,7 @@ impl From<&Quota> for QuotaView {
             max_keys: quota.limits.keys,
             max_bytes: quota.limits.bytes,
             usage: quota.usage.into(),
+            keys_hidden: quota.keys_hidden,
         }
     }
 }
@@ -276,5 +288,20 @@ impl View for QuotaClearedView {
     fn text(&self, _: Detail) -> String {
         let effect = if self.changed { "cleared" } else { "unchanged" };
         format!("{effect}; {}", self.header.line())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hidden_keys_and_bytes_are_unknown() {
+        let mut quota = Quota::default();
+        quota.pattern = "default/*".to_owned();
+        quota.keys_hidden = true;
+        let text = table(QUOTA_COLUMNS, [&QuotaView::from(&quota)], Detail::Brief);
+        let row: Vec<&str> = text.lines().last().unwrap().split_whitespace().collect();
+        assert_eq!(row, ["default/*", "0", "unknown", "unknown"]);
     }
 }

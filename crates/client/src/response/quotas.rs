@@ -38,6 +38,8 @@ pub struct Quota {
     pub limits: QuotaLimits,
     /// The usage, which may be above the limits.
     pub usage: Usage,
+    /// The quota counts keys that the client may not read. The usage and the limits of keys and bytes are unknown.
+    pub keys_hidden: bool,
 }
 
 /// The result of setting a quota.
@@ -183,6 +185,7 @@ fn quota(message: pb::Quota) -> Quota {
             bytes: message.max_bytes,
         },
         usage: usage(message.usage),
+        keys_hidden: message.keys_hidden,
     }
 }
 

@@ -96,7 +96,7 @@ pub use quorate_tls::TlsMode;
 pub use quorate_watch::{
     Awaited, CatalogChange, ChangeBatch, ProxyClient, ProxySession, ProxyStatus, Waiter, WrittenScope, lower_case,
 };
-pub use quotas::{ReadableUsage, TokenCount, UsageReport};
+pub use quotas::{ReadableQuota, ReadableUsage, TokenCount, UsageReport};
 pub use readiness::Preparation;
 pub use registry::{Parts, Registry};
 pub use shares::{Admission, CallerLimit, FairQueue, LimitReached, LimitReports, Share, Shares};

@@ -45,11 +45,22 @@ pub struct UsageReport {
     /// The largest prefixes of keys.
     pub prefixes: Vec<(String, Usage)>,
     /// The fullest quotas.
-    pub quotas: Vec<(KeyPattern, Quota)>,
+    pub quotas: Vec<ReadableQuota>,
     /// The highest counts of each kind.
     pub tokens: Vec<TokenCount>,
     /// Whether a list is incomplete.
     pub is_truncated: bool,
+}
+
+/// A quota, as far as a caller may read it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReadableQuota {
+    /// The names that it counts.
+    pub pattern: KeyPattern,
+    /// Its limits and usage.
+    pub quota: Quota,
+    /// It counts keys beyond the rules of the caller, so `quota` has only the instances and their limit.
+    pub keys_hidden: bool,
 }
 
 /// The part of a limit that one token uses.
@@ -121,17 +132,22 @@ impl ReadableUsage {
     }
 
     /// The quotas that the caller may see, in the order of their patterns.
-    ///
-    /// A quota that counts keys beyond the rules of the caller has only its instances and their limit.
-    pub fn quotas(&self) -> impl Iterator<Item = (&KeyPattern, Quota)> {
+    pub fn quotas(&self) -> impl Iterator<Item = ReadableQuota> {
         self.state.all_quotas().filter_map(|(pattern, quota)| {
+            let keys_hidden = !self.shows(pattern, quota);
             let mut shown = *quota;
-            if self.shows(pattern, quota) {
-                return Some((pattern, shown));
+            if keys_hidden {
+                shown.limits.keys = None;
+                shown.limits.bytes = None;
+                shown.usage.keys = 0;
+                shown.usage.bytes = 0;
             }
-            (shown.limits.keys, shown.limits.bytes) = (None, None);
-            (shown.usage.keys, shown.usage.bytes) = (0, 0);
-            (!shown.limits.is_empty() && self.applies(pattern, quota)).then_some((pattern, shown))
+            let is_listed = !keys_hidden || (!shown.limits.is_empty() && self.applies(pattern, quota));
+            is_listed.then(|| ReadableQuota {
+                pattern: pattern.clone(),
+                quota: shown,
+                keys_hidden,
+            })
         })
     }
 
@@ -179,8 +195,8 @@ impl ReadableUsage {
             }
         }
         let lists = [namespaces, services, prefixes].map(Ranking::finish);
-        let mut quotas: Vec<_> = self.quotas().filter(|(other, _)| overlap(other, pattern)).collect();
-        quotas.sort_by_cached_key(|(_, quota)| Reverse(highest_fraction(quota.usage, quota.limits.each())));
+        let mut quotas: Vec<_> = self.quotas().filter(|it| overlap(&it.pattern, pattern)).collect();
+        quotas.sort_by_cached_key(|it| Reverse(highest_fraction(it.quota.usage, it.quota.limits.each())));
         let counts = self.tokens();
         let kinds = counts.chunk_by(|one, other| one.counted == other.counted);
         let tokens: Vec<TokenCount> = kinds.flat_map(|kind| kind.iter().take(top)).copied().collect();
@@ -192,9 +208,7 @@ impl ReadableUsage {
             namespaces,
             services,
             prefixes,
-            quotas: (quotas.into_iter().take(top))
-                .map(|(pattern, quota)| (pattern.clone(), quota))
-                .collect(),
+            quotas: quotas.into_iter().take(top).collect(),
             tokens,
             is_truncated,
         }

@@ -89,6 +89,8 @@ async fn usage_and_metrics_name_only_readable_keys() {
     assert_eq!(usage["quotas"][0]["pattern"], "default/own/*");
     let nothing = json!({ "instances": 0, "keys": 0, "bytes": 0 });
     assert_eq!(usage["quotas"][1]["usage"], nothing);
+    assert_eq!(usage["quotas"][0]["keysHidden"], false);
+    assert_eq!(usage["quotas"][1]["keysHidden"], true);
     let below = team.get("/v1/usage?pattern=default/own/*").await.ok();
     assert_eq!(below["namespaces"][0]["name"], "default/own/*");
     assert_eq!(below["prefixes"][0]["name"], "default/own/a/*");

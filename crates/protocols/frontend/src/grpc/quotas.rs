@@ -8,7 +8,7 @@ use quorate_proto::{
     registry::ResponseHeader,
     status::Reason,
 };
-use quorate_registry::{ReadableUsage, UsageReport, WithHeader};
+use quorate_registry::{ReadableQuota, ReadableUsage, UsageReport, WithHeader};
 use quorate_state::{Quota, QuotaLimits, Usage};
 use tonic::{Request, Response, Status};
 
@@ -57,7 +57,7 @@ impl quotas_server::Quotas for QuotasService {
         let (call, _) = accept_call(request);
         read(&call, |header, view| pb::ListQuotasResponse {
             header: Some(header),
-            quotas: view.quotas().map(|(pattern, it)| quota(pattern, &it)).collect(),
+            quotas: view.quotas().map(|it| quota(&it)).collect(),
         })
         .await
     }
@@ -80,7 +80,11 @@ impl quotas_server::Quotas for QuotasService {
         Ok(Response::new(pb::SetQuotaResponse {
             header: Some(response::header(header)),
             changed: value.changed,
-            quota: Some(quota(&pattern, &Quota { limits, usage })),
+            quota: Some(quota(&ReadableQuota {
+                pattern,
+                quota: Quota { limits, usage },
+                keys_hidden: false,
+            })),
         }))
     }
 
@@ -134,19 +138,21 @@ fn report(header: ResponseHeader, report: UsageReport) -> pb::GetUsageResponse {
         namespaces: report.namespaces.into_iter().map(named).collect(),
         services: report.services.into_iter().map(named).collect(),
         prefixes: report.prefixes.into_iter().map(named).collect(),
-        quotas: report.quotas.iter().map(|(pattern, it)| quota(pattern, it)).collect(),
+        quotas: report.quotas.iter().map(quota).collect(),
         tokens: tokens.collect(),
         truncated: report.is_truncated,
     }
 }
 
-fn quota(pattern: &KeyPattern, quota: &Quota) -> pb::Quota {
+fn quota(readable: &ReadableQuota) -> pb::Quota {
+    let limits = readable.quota.limits;
     pb::Quota {
-        pattern: pattern.to_string(),
-        max_instances: quota.limits.instances,
-        max_keys: quota.limits.keys,
-        max_bytes: quota.limits.bytes,
-        usage: Some(usage(quota.usage)),
+        pattern: readable.pattern.to_string(),
+        max_instances: limits.instances,
+        max_keys: limits.keys,
+        max_bytes: limits.bytes,
+        usage: Some(usage(readable.quota.usage)),
+        keys_hidden: readable.keys_hidden,
     }
 }
 

@@ -11,7 +11,7 @@ use super::float;
 const HIDDEN: &str = "hidden";
 
 pub(super) fn render(view: &ReadableUsage) -> String {
-    let named = view.quotas().map(|(pattern, quota)| (pattern.to_string(), quota));
+    let named = view.quotas().map(|it| (it.pattern.to_string(), it.quota));
     let hidden = view.hidden_quotas().map(|quota| (HIDDEN.to_owned(), quota));
     let quotas = named.chain(hidden).flat_map(|(pattern, quota)| {
         // Patterns contain no control characters.
