@@ -39,7 +39,12 @@ pub(super) async fn list_events(
     if message == plain && !message.service.is_empty() {
         return list_plain(call, query).await;
     }
-    follow(call, query, end, stopping).await.map(events_to_wire)
+    let period_start_ms = (!message.since.is_empty()).then_some(*query.times_ms.start());
+    let page = follow(call, query, end, stopping).await?;
+    Ok(pb::ListEventsResponse {
+        period_start_ms,
+        ..events_to_wire(page)
+    })
 }
 
 async fn list(call: &Call, query: &EventQuery) -> Result<WithHeader<EventPage>, Status> {
@@ -178,6 +183,7 @@ fn events_to_wire(WithHeader { header, value }: WithHeader<EventPage>) -> pb::Li
         gaps: value.gaps.iter().map(gap).collect(),
         first_revision: value.first.get(),
         last_revision: value.last.get(),
+        period_start_ms: None,
     }
 }
 
