@@ -22,6 +22,12 @@ export async function members_page_shows_zones_spares_and_progress({ start, open
   await tab.page.route(/\/v1\/members/, (route) => route.fulfill({ json }));
   await tab.sees("snapshot 40% sent");
   await tab.audit();
+  for (const member of json.members) member.clientAddress = `registry-${member.id}.eu-central-1.example.internal:7300`;
+  await tab.page.setViewportSize({ width: 1280, height: 900 });
+  await tab.sees("example.internal");
+  const card = await tab.page.locator(".card").first().boundingBox();
+  const actions = await tab.page.locator("td.is-actions").first().boundingBox();
+  assert.ok(actions.x + actions.width <= card.x + card.width, "the actions are cut off");
 }
 
 export async function overview_shows_killed_members_until_the_last_one_is_gone({ start, open }) {
@@ -85,6 +91,7 @@ export async function token_that_may_only_read_sees_unknown_values_and_no_action
   await tab.sees("may not read the origins of copies");
   assert.deepEqual(tab.errors, []);
   tab.expected = /status of 401/;
+  await tab.click("Namespace default");
   await cluster.call("DELETE", `tokens/${token.id}`);
   await tab.sees("The token of this tab was refused");
 }

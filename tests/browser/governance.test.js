@@ -6,7 +6,12 @@ export async function start_page_shows_the_problems_of_the_demo({ start, open })
   const cluster = await start({ flags: ["--demo"] });
   const tab = await open(cluster.url());
   await tab.seesRows("Problems", ["payments", "catalog"]);
-  await tab.sees("below minimum", "payments-3: GET /health → HTTP 503", "catalog-4: draining", "17 available");
+  await tab.sees(
+    "below minimum",
+    "payments-3: check health is critical: HTTP 503",
+    "catalog-4: it is draining",
+    "17 available",
+  );
 }
 
 export async function demo_has_a_timeline_callers_a_graph_keys_and_a_lock({ start, open }) {
@@ -91,17 +96,16 @@ export async function override_of_a_version_withdraws_it_until_it_is_cleared({ s
   assert.deepEqual(await cluster.resolve("web"), ["new", "old"]);
 }
 
-export async function host_is_drained_whole_or_not_at_all({ start, open }) {
+export async function host_drain_names_the_refused_instances_and_can_be_forced({ start, open }) {
   const cluster = await start();
   for (const service of ["api", "web"]) await cluster.register(service, "a");
   await cluster.register("web", "b", { address: "10.0.0.2", weight: 0 });
   await cluster.call("PATCH", "services/web/settings", { minAvailable: 1 });
   await cluster.call("PATCH", "services/api/settings", { minAvailable: 1 });
   const tab = await open(`${cluster.url()}/ui/#/hosts/10.0.0.1`);
-  tab.expected = /status of 409/;
   await tab.click("Drain host");
   await tab.click("Drain");
-  await tab.sees("BELOW_MINIMUM", "api/a, web/a");
+  await tab.sees("BELOW_MINIMUM", "Changed 0 of 2", "default/api/a", "default/web/a");
   assert.deepEqual([await cluster.resolve("api"), await cluster.resolve("web")], [["a"], ["a", "b"]]);
   await tab.confirm("Overrule the minimum");
   assert.deepEqual([await cluster.resolve("api"), await cluster.resolve("web")], [[], ["b"]]);
@@ -112,4 +116,45 @@ export async function host_is_drained_whole_or_not_at_all({ start, open }) {
   await tab.sees("1 of 2", "weight 0");
   await tab.go("#/services/nope");
   await tab.sees("No service with this name");
+}
+
+export async function host_drain_includes_overridden_instances_beyond_the_listed_ones({ start, open }) {
+  const cluster = await start();
+  const endpoints = [{ address: "10.0.0.1", port: 80 }];
+  const items = Array.from({ length: 501 }, (_, index) => ({
+    register: { service: "web", id: `i${index}`, endpoints },
+  }));
+  await cluster.call("POST", "batch", { items });
+  await cluster.register("web", "other", { namespace: "prod" });
+  const target = { service: "web", disable: { id: "i0" } };
+  await cluster.call("PUT", "overrides", { target, reason: "repair" });
+  const tab = await open(`${cluster.url()}/ui/#/hosts/10.0.0.1`);
+  await tab.click("Drain host");
+  await tab.confirm("Drain");
+  await tab.sees("Changed 501 of 501", "Overrides disable 1", "Other namespaces have 1 instance");
+  await cluster.call("DELETE", "overrides", { target });
+  assert.deepEqual(await cluster.resolve("web"), []);
+  await tab.click("Drain host");
+  await tab.click("Also in other namespaces", "checkbox");
+  await tab.sees("In all namespaces");
+  await tab.confirm("Drain");
+  assert.deepEqual(await cluster.resolve("web", "prod"), []);
+}
+
+export async function override_keeps_the_typed_service_and_needs_consent_without_a_match({ start, open }) {
+  const cluster = await start();
+  for (const service of ["api", "web"]) await cluster.register(service, "a", { zone: "north", version: "1.0" });
+  const tab = await open(`${cluster.url()}/ui/#/overrides`);
+  await tab.click("Set override");
+  await tab.fill({ Service: "web", Effect: "No calls to a zone", Zone: "north", Reason: "power" });
+  await tab.confirm("Set");
+  assert.deepEqual([await cluster.resolve("api"), await cluster.resolve("web")], [["a"], []]);
+  tab.expected = /status of 404/;
+  await tab.click("Set override");
+  await tab.fill({ Service: "api", Effect: "No calls to a version", Version: "1.1", Reason: "crashes" });
+  await tab.click("Set");
+  await tab.sees("NOT_FOUND");
+  await tab.click("Also if no instance matches yet", "checkbox");
+  await tab.confirm("Set");
+  await tab.sees("no calls to version 1.1");
 }

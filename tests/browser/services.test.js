@@ -53,6 +53,9 @@ export async function search_finds_every_field_and_follows_changes({ start, open
     BLUE: ["one"],
     two: ["two"],
     north: ["one"],
+    "zone=north tag=blue": ["one"],
+    "zone=blue": [],
+    zone: [],
     "10.2.2.2:80": ["two"],
     "team=shop web": ["one"],
     "blue mail": [],
@@ -142,4 +145,81 @@ export async function guard_is_raised_and_dropped_and_a_refusal_shows_its_reason
   await tab.click("Drop service default/web");
   await tab.confirm("Drop");
   await tab.sees("No guard is raised");
+}
+
+export async function search_lists_exact_matches_first({ start, open }) {
+  const cluster = await start();
+  await cluster.registerFailing("web", "web-10", "down", { address: "10.0.0.10" });
+  await cluster.register("web", "web-1");
+  const tab = await open(`${cluster.url()}/ui/#/search?q=web-1`);
+  await tab.seesRows("Instances", ["web-1", "web-10"]);
+  await tab.go("#/hosts?filter=10.0.0.1");
+  await tab.seesRows("Hosts", ["10.0.0.1", "10.0.0.10"]);
+}
+
+export async function link_to_an_instance_scrolls_to_it({ start, open }) {
+  const cluster = await start();
+  for (let index = 0; index < 25; index += 1) await cluster.register("web", `i${index}`);
+  const tab = await open(`${cluster.url()}/ui/#/search?q=i24`);
+  await tab.click("i24", "link");
+  const { y, height } = await tab.page.locator("tr.details").boundingBox();
+  assert.ok(y > 0 && y + height <= tab.page.viewportSize().height, `the details begin at ${y}`);
+}
+
+export async function overview_blames_no_instance_that_only_warns({ start, open }) {
+  const cluster = await start();
+  await cluster.register("web", "a", { checks: [{ name: "own", reported: {} }] });
+  await cluster.call("PUT", "services/web/instances/a/checks/own", { health: "warning", output: "slow" });
+  await cluster.register("web", "b");
+  await cluster.call("POST", "services/web/instances/b/drain", {});
+  await cluster.call("PATCH", "services/web/settings", { minAvailable: 2 });
+  const tab = await open(cluster.url());
+  await tab.sees("the minimum is 2\nb: ");
+  await tab.seesRows("Problems", ["web"]);
+}
+
+export async function instance_shows_when_it_left_and_not_its_latest_event({ start, open }) {
+  const cluster = await start();
+  await cluster.register("web", "a");
+  await cluster.call("POST", "services/web/instances/a/drain", {});
+  const [left] = (await cluster.call("GET", "events?kinds=left")).events;
+  await eventually(() => assert.ok(Date.now() > left.atMs));
+  await cluster.call("POST", "services/web/instances/a/disable", {});
+  const tab = await open(`${cluster.url()}/ui/#/services/web`);
+  assert.equal(await tab.page.locator("td time").getAttribute("datetime"), new Date(left.atMs).toISOString());
+}
+
+export async function dialog_stays_open_during_a_slow_write_and_reports_it({ start, open }) {
+  const cluster = await start();
+  await cluster.register("web", "a");
+  const tab = await open(`${cluster.url()}/ui/#/services/web`);
+  const held = new Promise((resolve) => tab.page.route(/\/drain/, resolve));
+  await tab.click("Drain a");
+  await tab.click("Drain");
+  const route = await held;
+  await tab.page.getByText("Cancel").click({ force: true });
+  await tab.page.keyboard.press("Escape");
+  await tab.page.keyboard.press("Escape");
+  await tab.sees("Drain a?");
+  await route.continue();
+  await tab.sees("a is draining.");
+}
+
+/** The responses are fixed, because real waits take over a minute. */
+export async function wait_fails_with_laggards_and_notes_skipped_members({ start, open }) {
+  const cluster = await start();
+  await cluster.register("web", "a");
+  const tab = await open(`${cluster.url()}/ui/#/services/web`);
+  const laggards = [{ memberId: 2, session: null, problem: "it does not respond" }];
+  let propagation = { laggards, laggardCount: 1, skipped: [] };
+  await tab.page.route(/\/drain/, (route) =>
+    route.fulfill({ json: route.request().postDataJSON().propagate ? { propagation } : {} }),
+  );
+  await tab.click("Drain a");
+  await tab.page.getByLabel("Wait until").check();
+  await tab.click("Drain");
+  await tab.sees("clients may not have it yet: member 2 (it does not respond)");
+  propagation = { laggards: [], laggardCount: 0, skipped: laggards };
+  await tab.confirm("Drain");
+  await tab.sees("a is draining.", "not waited for: member 2");
 }

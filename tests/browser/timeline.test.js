@@ -134,6 +134,7 @@ export async function timeline_follows_changes_and_keeps_its_filters_in_the_addr
   await cluster.register("web", "d");
   await seesSubjects(tab, ["web/d", "web/a"]);
   await tab.click("Pause");
+  assert.match(await tab.page.getByLabel("Since").inputValue(), /^\d{4}-/, "an age would pass the end");
   await cluster.register("web", "e");
   await tab.page.reload();
   await seesSubjects(tab, ["web/d", "web/a"]);
@@ -155,14 +156,29 @@ export async function timeline_reads_times_in_the_zone_of_the_browser({ start, o
   await tab.page.reload();
   await tab.sees("Times are in Asia/Tokyo");
   for (const [text, utc, shown] of [
-    ["3:12", "2025-01-31T18:12", "2025-02-01 03:12:00"],
-    ["23:00", "2025-01-31T14:00", "2025-01-31 23:00:00"],
-    ["yesterday 03:12", "2025-01-30T18:12", "2025-01-31 03:12:00"],
-    ["2025-01-05", "2025-01-04T15:00", "2025-01-05 00:00:00"],
+    ["3:12", "2025-01-31T18:12", "2025-02-01 03:12"],
+    ["23:00", "2025-01-31T14:00", "2025-01-31 23:00"],
+    ["yesterday 03:12", "2025-01-30T18:12", "2025-01-31 03:12"],
+    ["2025-01-05", "2025-01-04T15:00", "2025-01-05 00:00"],
   ]) {
     await filter(tab, { Since: text });
-    assert.equal(decodeURIComponent(await tab.page.evaluate(() => location.hash)), `#/timeline?since=${utc}:00.000Z`);
+    assert.equal(decodeURIComponent(await tab.page.evaluate(() => location.hash)), `#/timeline?since=${utc}Z`);
     assert.equal(await tab.page.getByLabel("Since").inputValue(), shown);
+  }
+}
+
+/** @param {Fixture} fixture */
+export async function until_includes_the_day_minute_or_second_that_it_names({ start, open }) {
+  const cluster = await start();
+  await cluster.register("web", "a");
+  const [{ atMs }] = (await cluster.call("GET", "events?kinds=instance")).events;
+  const local = new Date(atMs).toLocaleString("sv");
+  const tab = await open(`${cluster.url()}/ui/#/timeline?kind=instance`);
+  for (const text of [local.slice(0, 10), local.slice(0, 16), local]) {
+    await filter(tab, { Until: "2020-01-01" });
+    await seesSubjects(tab, []);
+    await filter(tab, { Until: text });
+    await seesSubjects(tab, ["web/a"]);
   }
 }
 

@@ -56,6 +56,20 @@ export async function narrow_token_sees_only_its_own_usage_and_quotas({ start, o
 }
 
 /** @param {Fixture} fixture */
+export async function usage_marks_unreadable_numbers_and_omitted_quotas({ start, open }) {
+  const cluster = await start();
+  await cluster.register("web", "a");
+  await cluster.put("web/pool", "1");
+  await cluster.call("PUT", "quotas", { pattern: "default/web*", maxInstances: 9, maxKeys: 1 });
+  const { secret } = await cluster.enforce(["read default/*", "cluster-read"]);
+  const tab = await open(`${cluster.url()}/ui/#/usage`);
+  await tab.signIn(secret);
+  await tab.sees("1 of 9", "are omitted");
+  const cells = await tab.page.locator('table[aria-label="Quotas"] td').allInnerTexts();
+  assert.deepEqual(cells.slice(2, 5), ["unknown", "unknown", "unknown"]);
+}
+
+/** @param {Fixture} fixture */
 export async function usage_below_level_4_advises_the_upgrade_and_offers_no_quota({ start, open }) {
   const cluster = await start();
   await cluster.register("web", "a");

@@ -9,6 +9,8 @@ const TOKEN = `quorate-token ${ROOT}`;
 /** A member responds within 10 seconds, also without a quorum. */
 const TIMEOUT_MS = 12_000;
 
+/** @typedef {Record<string, unknown> & { propagate?: { timeoutMs: number } }} Body */
+
 /** The refusal of a member, or the lack of a response. */
 export class ApiError extends Error {
   /** @param {string} reason @param {string} message */
@@ -58,7 +60,7 @@ export function headersFor(secret) {
 
 /**
  * Sends a request, and returns the text of the response.
- * @param {string} method @param {string} address @param {object} [body] @param {string} [secret]
+ * @param {string} method @param {string} address @param {Body} [body] @param {string} [secret]
  */
 export async function send(method, address, body, secret = token()) {
   const silence =
@@ -68,7 +70,7 @@ export async function send(method, address, body, secret = token()) {
   let response;
   let text;
   try {
-    const signal = AbortSignal.timeout(TIMEOUT_MS);
+    const signal = AbortSignal.timeout(TIMEOUT_MS + (body?.propagate?.timeoutMs ?? 0));
     response = await fetch(address, {
       method,
       headers: headersFor(secret),
@@ -88,5 +90,5 @@ export async function send(method, address, body, secret = token()) {
   throw new ApiError(reason, reason === "UNAUTHENTICATED" ? "The token of this tab was refused." : message);
 }
 
-/** Sends a write, whose body has all parameters. @param {string} method @param {string} path @param {object} body */
+/** Sends a write, whose body has all parameters. @param {string} method @param {string} path @param {Body} body */
 export const write = async (method, path, body) => JSON.parse(await send(method, url(path), body));

@@ -20,8 +20,9 @@ import { servicesPage } from "./pages/services.js";
 import { timelinePage } from "./pages/timeline.js";
 import { usagePage } from "./pages/usage.js";
 import { empty, heading, link, loaded } from "./view/components.js";
+import { closeDialogs } from "./view/dialog.js";
 import { onRedraw, redraw, render, visible } from "./view/dom.js";
-import { href, readRoute, route } from "./view/route.js";
+import { href, param, readRoute, route } from "./view/route.js";
 import { shell, unreachable } from "./view/shell.js";
 
 /** How often the resources are checked for their age. */
@@ -54,6 +55,16 @@ const missingPage = () => [
 
 let wantsCatalog = false;
 
+/** The address names an instance, and the page has not scrolled to it yet. */
+let wantsInstance = param("instance") !== "";
+
+function scrollToInstance() {
+  const row = wantsInstance && document.querySelector("tr:has(+ .details)");
+  if (!row) return;
+  row.scrollIntoView();
+  wantsInstance = false;
+}
+
 function draw() {
   const { page, item } = route();
   const [title, list, one] = PAGES.get(page) ?? ["No such page", missingPage];
@@ -70,17 +81,20 @@ function draw() {
     isLogin ? loginPage(access.data) : shell(access.data, content()),
   );
   document.title = visible(`${isLogin ? "Sign in" : item || title} – Quorate`);
+  if (isLogin) closeDialogs();
   if (wantsCatalog && !isLogin) openCatalog();
+  scrollToInstance();
   dropUnused();
 }
 
 addEventListener("hashchange", () => {
   const before = route();
   readRoute();
+  wantsInstance = param("instance") !== "";
+  const isOtherPage = before.page !== route().page || before.item !== route().item;
+  if (isOtherPage) scrollTo(0, 0);
   draw();
-  if (before.page === route().page && before.item === route().item) return;
-  document.querySelector("main")?.focus({ preventScroll: true });
-  scrollTo(0, 0);
+  if (isOtherPage) document.querySelector("main")?.focus({ preventScroll: true });
 });
 addEventListener("keydown", (event) => {
   if (event.key !== "/" || /** @type {Element} */ (event.target).closest("input, select, textarea, dialog")) return;

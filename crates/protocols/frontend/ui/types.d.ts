@@ -100,7 +100,15 @@ type Instance = {
   load: number | null;
   origin: { name: string; standby: boolean; idle: boolean } | null;
 };
-type Explained = { instance: Instance; explanation?: string };
+type Explained = { instance: Instance; included?: boolean; explanation?: string };
+type Laggard = { memberId: number; session: { clientId: string; address: string } | null; problem: string };
+type Propagation = { laggards: Laggard[]; laggardCount: number; skipped: Laggard[] };
+type HostChange = {
+  results: ({ namespace: string; service: string; id: string; changed: boolean; overridden: boolean } & Problem)[];
+  skippedCopies: number;
+  otherNamespaces: number;
+  propagation: Propagation | null;
+};
 /** Idle standby copies count only as `standby`. */
 type Summary = {
   name: string;
@@ -142,7 +150,7 @@ type Override = { target: OverrideTarget; weight: number; reason: string; setAtM
 type Usage = { instances: number; keys: number; bytes: number };
 type NamedUsage = { name: string; usage: Usage };
 type QuotaLimit = "maxInstances" | "maxKeys" | "maxBytes";
-type Quota = { pattern: string; usage: Usage } & Record<QuotaLimit, number | null>;
+type Quota = { pattern: string; usage: Usage; keysHidden: boolean } & Record<QuotaLimit, number | null>;
 type LimitUsage = { name: string; used: number; limit: number };
 type TokenUsage = LimitUsage & { tokenId: string };
 type UsageReport = {
@@ -174,7 +182,13 @@ type TimelineEvent = {
   after: TrafficTarget | null;
 };
 type TimelineGap = { firstRevision: number; lastRevision: number; sinceMs: number; untilMs: number };
-type Timeline = { events: TimelineEvent[]; gaps: TimelineGap[]; sinceMs: number; dropped: boolean } & Paged;
+type Timeline = {
+  events: TimelineEvent[];
+  gaps: TimelineGap[];
+  sinceMs: number;
+  dropped: boolean;
+  periodStartMs: number | null;
+} & Paged;
 type ChartPoint = { atMs: number; counts: number[]; lowest: number };
 type Chart = { versions: string[]; points: ChartPoint[]; truncated: boolean };
 type Caller = {

@@ -1,9 +1,9 @@
 // Changes of instances and services.
 
-import { namespace, write } from "../api.js";
-import { ask, field } from "../view/dialog.js";
+import { ApiError, namespace, write } from "../api.js";
+import { ask, checkbox, field } from "../view/dialog.js";
 import { h } from "../view/dom.js";
-import { count, some } from "../view/format.js";
+import { count, number, some } from "../view/format.js";
 import { conflicts, readNow } from "./conflicts.js";
 
 /**
@@ -17,46 +17,87 @@ export const forcible = (send) => ({
     reason === "BELOW_MINIMUM" && { label: "Overrule the minimum", run: () => send(values, true) },
 });
 
+/** As for `--wait`: longer than the caches of Eureka's clients. */
+const WAIT_MS = 80_000;
+
+export const waitField = () => checkbox(`Wait until clients have the change, up to ${WAIT_MS / 1000} s`, "wait");
+
+/** @param {string | undefined} wait The value of `waitField`. */
+export const propagateIf = (wait) => (wait ? { timeoutMs: WAIT_MS } : undefined);
+
+/** @param {Laggard} laggard */
+const laggardText = ({ memberId, session, problem }) =>
+  `${session ? session.clientId || session.address : `member ${memberId}`} (${problem})`;
+
+/** Fails if a wait has timed out. Otherwise returns a remark about those that it skipped. @param {{ propagation?: Propagation | null }} response */
+export function waitResult({ propagation }) {
+  if (!propagation) return "";
+  const { laggards, laggardCount, skipped } = propagation;
+  if (laggardCount > 0)
+    throw new Error(`The change is made, but clients may not have it yet: ${some(laggards.map(laggardText))}.`);
+  return skipped.length ? `Out of reach, and not waited for: ${some(skipped.map(laggardText))}.` : "";
+}
+
 const EFFECTS = {
-  Drain: ["Clients finish their calls to it, and send no new ones.", "is draining"],
-  Disable: ["Clients stop calling it at once.", "is disabled"],
-  Enable: ["Clients call it again while its checks pass and no override disables it.", "is enabled"],
+  Drain: ["Clients finish their calls to it, and send no new ones.", "draining"],
+  Disable: ["Clients stop calling it at once.", "disabled"],
+  Enable: ["Clients call it again while its checks pass and no override disables it.", "enabled"],
 };
 
 /** @param {keyof EFFECTS} verb @param {Instance} instance */
 export function setAvailability(verb, { namespace: space, service, id }) {
-  const [effect, result] = EFFECTS[verb];
+  const [effect, availability] = EFFECTS[verb];
   return ask({
     title: `${verb} ${id}?`,
-    content: () => h("p", {}, `${id} is an instance of ${service}. ${effect}`),
+    content: () => [h("p", {}, `${id} is an instance of ${service}. ${effect}`), waitField()],
     confirm: verb,
-    done: `${id} ${result}.`,
-    ...forcible((_, force) =>
-      write("POST", `services/_/instances/_/${verb.toLowerCase()}`, { namespace: space, service, id, force }),
-    ),
+    done: `${id} is ${availability}.`,
+    ...forcible(async ({ wait }, force) => {
+      const body = { namespace: space, service, id, force, propagate: propagateIf(wait) };
+      return waitResult(await write("POST", `services/_/instances/_/${verb.toLowerCase()}`, body));
+    }),
   });
 }
 
-/** Changes instances of a host: all, or none. @param {"Drain" | "Enable"} verb @param {string} host @param {Instance[]} instances */
-export function setHostAvailability(verb, host, instances) {
-  const availability = verb === "Drain" ? "draining" : "enabled";
-  const names = some(
-    instances.map(({ service, id }) => `${service}/${id}`),
-    10,
-  );
+/** Fails if the member has refused an instance. Otherwise returns the remarks. @param {HostChange} response */
+function hostResult(response) {
+  const { results, skippedCopies, otherNamespaces } = response;
+  const refused = results.filter(({ reason }) => reason);
+  const changed = `Changed ${number(results.filter((result) => result.changed).length)} of ${count(results.length, "instance")}.`;
+  if (refused.length > 0) {
+    const causes = refused.map(
+      ({ namespace: space, service, id, message }) => `${space}/${service}/${id} (${message})`,
+    );
+    throw new ApiError(refused[0].reason, `${changed} Refused: ${some(causes)}.`);
+  }
+  const overridden = results.filter((result) => result.overridden).length;
+  const remarks = [
+    changed,
+    overridden && `Overrides disable ${number(overridden)} of them.`,
+    skippedCopies && `Skipped copies: ${number(skippedCopies)}.`,
+    otherNamespaces && `Other namespaces have ${count(otherNamespaces, "instance")} there, which did not change.`,
+    waitResult(response),
+  ];
+  return remarks.filter(Boolean).join(" ");
+}
+
+/** @param {keyof EFFECTS} verb @param {string} address */
+export function setHostAvailability(verb, address) {
+  const [effect, availability] = EFFECTS[verb];
   return ask({
-    title: `${verb} ${count(instances.length, "instance")} at ${host}?`,
+    title: `${verb} all instances at ${address}?`,
+    scope: ({ all }) => (all ? "In all namespaces" : undefined),
     content: () => [
-      h("p", {}, `For each of them: ${EFFECTS[verb][0]} Instances in other namespaces do not change.`),
-      h("p", {}, names),
+      h("p", {}, `For each of them: ${effect}`),
+      checkbox("Also in other namespaces", "all"),
+      waitField(),
     ],
     confirm: verb,
-    done: `The instances at ${host} are ${availability}.`,
-    ...forcible((_, force) => {
-      const items = instances.map(({ namespace: space, service, id }) => ({
-        setAvailability: { namespace: space, service, id, availability, force },
-      }));
-      return write("POST", "batch", { atomic: true, items });
+    done: `The host ${address} is ${availability}.`,
+    ...forcible(async ({ all, wait }, force) => {
+      const selection = all ? { allNamespaces: true } : { namespace: namespace() };
+      const body = { ...selection, availability, force, propagate: propagateIf(wait) };
+      return hostResult(await write("POST", `hosts/${encodeURIComponent(address)}/availability`, body));
     }),
   });
 }

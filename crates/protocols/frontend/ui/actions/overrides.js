@@ -1,10 +1,10 @@
 // Changes of overrides and guards.
 
 import { namespace, write } from "../api.js";
-import { ask, choice, field } from "../view/dialog.js";
+import { ask, checkbox, choice, field } from "../view/dialog.js";
 import { h } from "../view/dom.js";
 import { conflicts, readNow } from "./conflicts.js";
-import { forcible } from "./instances.js";
+import { forcible, propagateIf, waitField, waitResult } from "./instances.js";
 
 /** The kinds of overrides: their label, the field of their target, and its label. @type {Record<string, [string, string, string]>} */
 const KINDS = {
@@ -62,7 +62,7 @@ export function setOverride(service = "", instance = undefined) {
         value: service,
         required: kind !== "zoneOut",
       }),
-      field(KINDS[kind][2], { name: "subject", value: suggested[KINDS[kind][1]] ?? "", required: true }),
+      field(KINDS[kind][2], { name: KINDS[kind][1], value: suggested[KINDS[kind][1]] ?? "", required: true }),
       hasWeight(kind) &&
         field("Weight", {
           name: "weight",
@@ -80,20 +80,31 @@ export function setOverride(service = "", instance = undefined) {
         ["24", "in 1 day"],
         ["168", "in 1 week"],
       ]),
+      checkbox("Also if no instance matches yet", "inAdvance"),
+      waitField(),
     ],
     confirm: "Set",
     done: "The override is set.",
-    ...forcible(async ({ kind, service: name, subject, weight, reason, hours }, force) => {
-      const target = { namespace: namespace(), service: name.trim(), [kind]: { [KINDS[kind][1]]: subject.trim() } };
+    ...forcible(async (values, force) => {
+      const { kind, weight, reason, hours, inAdvance, wait } = values;
+      const subject = KINDS[kind][1];
+      const target = {
+        namespace: namespace(),
+        service: values.service.trim(),
+        [kind]: { [subject]: values[subject].trim() },
+      };
       const current = await latest(target);
       if (current) conflict.check(textOf(current));
-      await write("PUT", "overrides", {
+      const response = await write("PUT", "overrides", {
         target,
         weight: hasWeight(kind) ? Number(weight) : undefined,
         reason,
         expiresAfterMs: Number(hours) * 3_600_000,
         force,
+        inAdvance: Boolean(inAdvance),
+        propagate: propagateIf(wait),
       });
+      return waitResult(response);
     }),
   });
 }
@@ -129,6 +140,12 @@ export function scopeText({ service, zone, namespace: space }) {
   return space ? `namespace ${space}` : "the cluster";
 }
 
+/** @param {Guard} guard */
+export const guardEffect = ({ cause }) =>
+  cause === "operator"
+    ? "keeps instances with lapsed leases in responses"
+    : "keeps lapsed instances from expiring; they get traffic only while their service has too few live ones";
+
 export function raiseGuard() {
   /** @type {Record<string, (name: string) => GuardScope>} */
   const scopes = {
@@ -149,13 +166,13 @@ export function raiseGuard() {
         ["cluster", "all namespaces"],
       ]),
       (kind === "service" || kind === "zone") &&
-        field(kind === "zone" ? "Zone" : "Service", { name: "name", required: true }),
+        field(kind === "zone" ? "Zone" : "Service", { name: kind, required: true }),
       field("Minutes", { name: "minutes", type: "number", min: 1, max: 1440, required: true, value: 10 }),
     ],
     confirm: "Raise",
     done: "The guard is raised.",
-    submit: ({ kind, name = "", minutes }) =>
-      write("PUT", "guards", { scope: scopes[kind](name.trim()), lastsMs: Number(minutes) * 60_000 }),
+    submit: ({ kind, minutes, ...names }) =>
+      write("PUT", "guards", { scope: scopes[kind](names[kind]?.trim()), lastsMs: Number(minutes) * 60_000 }),
   });
 }
 
@@ -165,7 +182,7 @@ export function dropGuard({ scope }) {
   return ask({
     title: `Drop the guard of ${scopeText(scope)}?`,
     scope: space ? `In the namespace ${space}` : "In all namespaces",
-    content: () => h("p", {}, "Its suspect instances leave the responses at once."),
+    content: () => h("p", {}, "Instances that only this guard keeps leave the responses at once, and may expire."),
     confirm: "Drop",
     isDangerous: true,
     done: "The guard is dropped.",

@@ -2,7 +2,7 @@
 
 import { countsOf, groupRank, hostAndPort, instanceState, rank } from "../data/health.js";
 
-/** A result is copied to the page, so it has at most this many rows: the worst ones. */
+/** A result is copied to the page, so it has at most this many rows: exact matches, then the worst ones. */
 const ROWS_MAX = 500;
 
 /**
@@ -13,18 +13,43 @@ const ROWS_MAX = 500;
 /** Names contain no slash. @param {{ service: string, id: string }} instance */
 const keyOf = ({ service, id }) => `${service}/${id}`;
 
-/** The text in which a search looks. @param {Instance} instance */
+/** @param {string} search */
+const wordsOf = (search) => search.toLowerCase().split(/\s+/).filter(Boolean);
+
+/**
+ * The text in which a search looks: one value on each line. The names of fields are in upper case, so that they match only
+ * in a word such as `zone=north`.
+ * @param {Instance} instance
+ */
 export function searchText({ service, id, version, region, zone, owner, tags, endpoints, metadata, origin }) {
-  const pairs = Object.entries(metadata).map(([name, value]) => `${name}=${value}`);
-  if (origin) pairs.push(`origin=${origin.name}`);
-  return [service, id, version, region, zone, owner, ...tags, ...endpoints.map(hostAndPort), ...pairs]
-    .join("\n")
-    .toLowerCase();
+  const address = endpoints.flatMap((endpoint) => [endpoint.address, hostAndPort(endpoint)]);
+  const fields = { service, id, version, region, zone, owner, tag: tags, address, origin: origin?.name ?? "" };
+  const lines = Object.entries(fields).flatMap(([name, values]) =>
+    [values]
+      .flat()
+      .filter(Boolean)
+      .map((value) => `${name.toUpperCase()}=${value.toLowerCase()}`),
+  );
+  const pairs = Object.entries(metadata).map(([name, value]) => `${name}=${value}`.toLowerCase());
+  return ["", ...lines, ...pairs, ""].join("\n");
+}
+
+/** Returns a rating of a `searchText`: 0 if it lacks a word, otherwise 1 plus the words that are whole values. @param {string} search */
+export function scorer(search) {
+  const words = wordsOf(search).map((word) => {
+    const field = `\n${word.replace(/^\w+=/, (name) => name.toUpperCase())}`;
+    return { partial: [word, field], exact: [`=${word}\n`, `\n${word}\n`, `${field}\n`] };
+  });
+  return (/** @type {string} */ text) => {
+    const hasOneOf = (/** @type {string[]} */ forms) => forms.some((form) => text.includes(form));
+    if (!words.every(({ partial }) => hasOneOf(partial))) return 0;
+    return 1 + words.filter(({ exact }) => hasOneOf(exact)).length;
+  };
 }
 
 /** Returns a test whether a lower-case text contains all words of a search. @param {string} search */
 export function matcher(search) {
-  const words = search.toLowerCase().split(/\s+/).filter(Boolean);
+  const words = wordsOf(search);
   return (/** @type {string} */ text) => words.every((word) => text.includes(word));
 }
 
@@ -63,25 +88,27 @@ export class Catalog {
 
   /** @param {CatalogQuery} query @returns {CatalogResult} */
   query({ kind, text }) {
-    const matches = matcher(text);
     if (kind === "hosts") {
+      const matches = matcher(text);
       this.#hosts ??= this.#groupByHost();
       const hosts = this.#hosts.filter(({ address, services, zones }) =>
         matches(`${address} ${services} ${zones}`.toLowerCase()),
       );
+      const isExact = (/** @type {Host} */ { address }) => Number(address === text.trim());
+      hosts.sort((one, other) => isExact(other) - isExact(one));
       return { total: hosts.length, instances: [], hosts: hosts.slice(0, ROWS_MAX) };
     }
-    /** @type {Instance[][]} */
-    const byRank = [];
-    let total = 0;
+    const scoreOf = scorer(text);
+    const found = [];
     for (const entry of this.#entries.values()) {
-      if (kind === "host" ? !entry.instance.endpoints.some(({ address }) => address === text) : !matches(entry.text))
-        continue;
-      total += 1;
-      byRank[entry.rank] ??= [];
-      if (byRank[entry.rank].length < ROWS_MAX) byRank[entry.rank].push(entry.instance);
+      const score =
+        kind === "host"
+          ? Number(entry.instance.endpoints.some(({ address }) => address === text))
+          : scoreOf(entry.text);
+      if (score > 0) found.push({ entry, score });
     }
-    return { total, instances: byRank.flat().slice(0, ROWS_MAX), hosts: [] };
+    found.sort((one, other) => other.score - one.score || one.entry.rank - other.entry.rank);
+    return { total: found.length, instances: found.slice(0, ROWS_MAX).map(({ entry }) => entry.instance), hosts: [] };
   }
 
   #groupByHost() {

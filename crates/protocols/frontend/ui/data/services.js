@@ -40,8 +40,9 @@ export function useOverrides(service = "") {
   });
 }
 
-/** @param {string} service @returns {Resource<Timeline>} */
-export const useTimeline = (service) => read("services/_/events", { namespace: namespace(), service }, [], "scan");
+/** The events of instances that have left the responses. @param {string} service @returns {Resource<Timeline>} */
+export const useDepartures = (service) =>
+  read("events", { namespace: namespace(), service, kinds: "instance/left" }, [], "scan");
 
 /** Merges the records that differ only in their address. @param {Caller[]} records */
 function merged(records) {

@@ -12,22 +12,26 @@ const REQUESTS_MAX = 5;
 const SEARCH_PAGE_SIZE = 200;
 
 /** A day, a time of day, or both, without an offset. */
-const LOCAL_TIME = /^(?:(\d{4}-\d\d-\d\d)|(today|yesterday))?[ t]*(?:(\d\d?)(:\d\d(?::[\d.]+)?))?$/;
+const LOCAL_TIME = /^(?:(\d{4}-\d\d-\d\d)|(today|yesterday))?[ t]*(\d\d?:\d\d(?::[\d.]+)?)?$/;
 
 /**
- * Converts a date or a time of day from the browser's time zone to RFC 3339, because members would read it as UTC.
- * Other texts stay as they are: the member parses or refuses them.
- * @param {string} text
+ * Adds the date and the browser's time zone to a time, because members would read it as UTC. It keeps its precision, so that
+ * the member includes the minute or second that `until` names. Other texts stay as they are: the member parses or refuses them.
+ * @param {string} text @param {string} bound "since" or "until"
  */
-export function absoluteTime(text) {
-  const [, day, name, hour, rest = ":00"] = LOCAL_TIME.exec(text.toLowerCase()) ?? [];
-  if (!day && !name && !hour) return text;
+export function absoluteTime(text, bound) {
+  const [, day, name, clock] = LOCAL_TIME.exec(text.toLowerCase()) ?? [];
+  if (!day && !name && !clock) return text;
+  const time = clock?.replace(/^\d:/, "0$&") ?? (bound === "until" ? "23:59" : "00:00");
   const wanted = day ?? localTime(Date.now()).slice(0, 10);
-  const date = new Date(`${wanted}T${(hour ?? "").padStart(2, "0")}${rest}`);
+  const date = new Date(`${wanted}T${time}`);
   // Browsers read February 30 as a day in March.
   if (Number.isNaN(date.getTime()) || !localTime(date.getTime()).startsWith(wanted)) return text;
   if (name === "yesterday" || (!day && !name && date.getTime() > Date.now())) date.setDate(date.getDate() - 1);
-  return date.toISOString();
+  return `${date
+    .toISOString()
+    .slice(0, -1)
+    .slice(0, "2026-01-31T".length + time.length)}Z`;
 }
 
 /** @param {TimelineEvent} event */
@@ -62,7 +66,7 @@ export function useEvents(query, size, words = "") {
 export const useChart = (service, since, until) =>
   read(
     "services/_/chart",
-    { namespace: namespace(), service, since: absoluteTime(since), until: absoluteTime(until) },
+    { namespace: namespace(), service, since: absoluteTime(since, "since"), until: absoluteTime(until, "until") },
     [],
     "scan",
   );

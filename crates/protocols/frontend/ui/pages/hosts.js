@@ -34,7 +34,7 @@ const COLUMNS = [
 
 /** States what a result of the catalog leaves out. @param {number} shown @param {number} total */
 export const omissions = (shown, total) => [
-  shown < total && note(`The worst ${number(shown)} of ${number(total)} are shown. More words narrow the result.`),
+  shown < total && note(`Only ${number(shown)} of ${number(total)} are shown. More words narrow the result.`),
   !mayRead("*") && note("Only the services that this token may read are shown and counted."),
 ];
 
@@ -45,10 +45,9 @@ export function hostsPage() {
   const none = param("filter")
     ? empty("No host matches the filter")
     : empty("No hosts", "A host appears when an instance registers with its address.");
+  const order = param("filter") ? "" : "State";
   const content = loaded(resource, ({ hosts, total }) => [
-    total
-      ? table({ label: "Hosts", columns: COLUMNS, rows: hosts, key: ({ address }) => address, order: "State" })
-      : none,
+    total ? table({ label: "Hosts", columns: COLUMNS, rows: hosts, key: ({ address }) => address, order }) : none,
     omissions(hosts.length, total),
   ]);
   return [
@@ -57,25 +56,11 @@ export function hostsPage() {
   ];
 }
 
-/** @param {string} address @param {Instance[]} all */
-function hostButtons(address, all) {
-  const change = (/** @type {"Drain" | "Enable"} */ verb, /** @type {Instance[]} */ instances) => {
-    const needs = !instances.every(({ service }) => mayDrain(service)) && "register or operate";
-    return (
-      instances.length > 0 && button(`${verb} host`, () => setHostAvailability(verb, address, instances), { needs })
-    );
-  };
-  // Enabling does not end an override.
-  const stopped = all.filter(
-    ({ availability, overrides }) => availability !== "enabled" && overrides.every((kind) => kind === "weight"),
-  );
-  return [
-    change("Enable", stopped),
-    change(
-      "Drain",
-      all.filter(({ availability }) => availability === "enabled"),
-    ),
-  ];
+/** @param {string} address */
+function hostButtons(address) {
+  const needs = !mayDrain(null) && "register or operate";
+  const verbs = /** @type {const} */ (["Enable", "Drain", "Disable"]);
+  return verbs.map((verb) => button(`${verb} host`, () => setHostAvailability(verb, address), { needs }));
 }
 
 /** @param {string} address */
@@ -95,15 +80,12 @@ export function hostPage(address) {
     omissions(all.length, instances),
   ]);
   const isCounted = instances > 0 && all.length === instances;
+  const hasOnlyCopies = isCounted && all.every(({ origin }) => origin);
   return [
     heading(
       userText(address),
       isCounted && [badge(groupState(counts)), healthBar(counts)],
-      isCounted &&
-        hostButtons(
-          address,
-          all.filter(({ origin }) => !origin),
-        ),
+      hasOnlyCopies || instances === 0 ? null : hostButtons(address),
     ),
     card("Instances", null, content),
   ];

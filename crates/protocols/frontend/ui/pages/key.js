@@ -18,7 +18,7 @@ export function keyPage(key) {
   const title = (/** @type {Child[]} */ ...buttons) => heading(userText(key), breadcrumbs(key), buttons);
   if (!mayReadKey(key)) return [title(), card("Value", null, forbidden("this key", "key-read"))];
   /** @type {Resource<{ versions: KeyEntry[] }>} */
-  const resource = read("history/_", { namespace: namespace(), key }, ["versions"]);
+  const resource = read("history/_", { namespace: namespace(), key, consistency: "stale" }, ["versions"]);
   const needs = !mayWriteKey(key) && "key-write";
   const create = button("Create", () => editKey(key, null), { kind: "primary", needs });
   if (resource.error?.reason === "NOT_FOUND")

@@ -93,7 +93,9 @@ export function keysPage() {
   const prefix = param("prefix");
   const folder = prefix.slice(0, prefix.lastIndexOf("/") + 1);
   /** @type {Resource<{ entries: KeyEntry[] } & Paged>} */
-  const resource = read("keys", { namespace: namespace(), prefix, withoutValues: true }, ["entries"]);
+  const resource = read("keys", { namespace: namespace(), prefix, withoutValues: true, consistency: "stale" }, [
+    "entries",
+  ]);
   const matches = matcher(param("filter"));
   const content = loaded(resource, ({ entries, nextPageToken }) => {
     if (entries.length === 0)
@@ -168,7 +170,7 @@ export function locksPage() {
   const title = heading("Locks", "A lock is a key that a process holds while it renews its lease.");
   if (!mayReadKey(null)) return [title, card("Held locks", null, forbidden("the keys of this namespace", "key-read"))];
   /** @type {Resource<{ entries: KeyEntry[] } & Paged>} */
-  const resource = read("locks", { namespace: namespace() }, ["entries"]);
+  const resource = read("locks", { namespace: namespace(), consistency: "stale" }, ["entries"]);
   const matches = matcher(param("filter"));
   const content = loaded(resource, ({ entries, nextPageToken }) => {
     if (entries.length === 0)

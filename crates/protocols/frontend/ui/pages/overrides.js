@@ -151,7 +151,7 @@ export function guardsPage() {
   return [
     heading(
       "Guards",
-      "A guard keeps instances in responses when so many leases lapse at once that a network fault is likely.",
+      "When many leases lapse at once, a guard keeps their instances from expiring. They get traffic only while their service has too few live ones, or if an operator raised the guard.",
       raise,
     ),
     card(

@@ -1,6 +1,6 @@
 // The start page: everything that is wrong, the worst first, and the latest changes.
 
-import { scopeText } from "../actions/overrides.js";
+import { guardEffect, scopeText } from "../actions/overrides.js";
 import { namespace } from "../api.js";
 import { mayRead, mayReadCluster } from "../data/access.js";
 import { memberName, membersOf, problemsOf, useCluster, useOrigins, verdict } from "../data/cluster.js";
@@ -10,7 +10,6 @@ import {
   groupState,
   instanceState,
   isBelowMinimum,
-  isIdle,
   originState,
   rank,
 } from "../data/health.js";
@@ -30,7 +29,6 @@ import {
 } from "../view/components.js";
 import { h } from "../view/dom.js";
 import { count, duration, number, some } from "../view/format.js";
-import { failure } from "../view/instances.js";
 import { href } from "../view/route.js";
 import { table } from "../view/table.js";
 import { latestChangesCard } from "./timeline.js";
@@ -43,9 +41,11 @@ const UNAVAILABLE = /** @type {const} */ (["unhealthy", "lapsed", "suspect", "dr
 
 /** @typedef {State & { name: string, address: string, rank: number, detail: () => Child, counts?: Summary, position?: number }} Finding */
 
-/** @param {Cluster} cluster @returns {Finding[]} */
-function clusterFindings(cluster) {
-  return problemsOf(cluster).map(({ tone, kind, memberId, message, advice }, position) => {
+/** @param {Cluster} cluster @param {boolean} hasAllServices @returns {Finding[]} */
+function clusterFindings(cluster, hasAllServices) {
+  // The rows of the services show the same, with the cause.
+  const problems = problemsOf(cluster).filter(({ kind }) => !(hasAllServices && kind === "service-down"));
+  return problems.map(({ tone, kind, memberId, message, advice }, position) => {
     const member = membersOf(cluster).find(({ id }) => id === memberId);
     return {
       tone,
@@ -60,9 +60,10 @@ function clusterFindings(cluster) {
 }
 
 /** @param {Guard} guard @returns {Finding} */
-function guardFinding({ scope, remainingMs }) {
-  const detail = () => `Instances with lapsed leases stay in responses, for up to ${duration(remainingMs)}.`;
-  return { tone: "warn", label: "guard raised", name: scopeText(scope), address: href("guards"), rank: 1.5, detail };
+function guardFinding(guard) {
+  const name = scopeText(guard.scope);
+  const detail = () => `For up to ${duration(guard.remainingMs)}, it ${guardEffect(guard)}.`;
+  return { tone: "warn", label: "guard raised", name, address: href("guards"), rank: 1.5, detail };
 }
 
 /** @param {OriginStatus} origin @returns {Finding} */
@@ -80,13 +81,11 @@ function serviceFinding(service, position) {
   const detail = () => {
     const rows =
       position < CAUSES_MAX && instances <= CAUSE_INSTANCES_MAX ? useInstances(name, space).data?.instances : null;
-    const all = rows?.map(({ instance }) => instance) ?? [];
-    const failover = failoverOrigins(all);
-    const worst = all
-      .filter((instance) => !isIdle(instance))
-      .sort((one, other) => rank(instanceState(one)) - rank(instanceState(other)))[0];
-    const cause =
-      worst && instanceState(worst).tone !== "good" && `${worst.id}: ${failure(worst) || instanceState(worst).label}`;
+    const failover = failoverOrigins(rows?.map(({ instance }) => instance) ?? []);
+    const worst = rows
+      ?.filter(({ instance, explanation }) => (explanation || instance.weight === 0) && !instance.origin?.standby)
+      .sort((one, other) => rank(instanceState(one.instance)) - rank(instanceState(other.instance)))[0];
+    const cause = worst && `${worst.instance.id}: ${worst.explanation || "its weight is 0"}`;
     const states = UNAVAILABLE.filter((state) => service[state]).map((state) => `${number(service[state])} ${state}`);
     const counts = [...states, ...(isBelowMinimum(service) ? [`the minimum is ${number(minAvailable)}`] : [])].join(
       ", ",
@@ -146,7 +145,7 @@ function guardTile(guards) {
     return tile("Guards", "guards", {
       tone: "warn",
       label: `${number(guards.length)} raised`,
-      detail: "Lapsed instances stay in responses",
+      detail: "Lapsed instances do not expire",
     });
   const isKnown = guards && (mayReadCluster() || mayRead("*", "*"));
   return tile(
@@ -171,7 +170,7 @@ export function overviewPage() {
   const isComplete = mayRead("*", "*") && !all.data?.nextPageToken;
   const troubled = (services ?? []).filter((service) => rank(groupState(service)) <= rank({ tone: "warn" }));
   const findings = [
-    ...(cluster.data ? clusterFindings(cluster.data) : []),
+    ...(cluster.data ? clusterFindings(cluster.data, isComplete && !all.error) : []),
     ...(guards.data?.guards ?? []).map(guardFinding),
     ...(origins?.data?.origins ?? []).filter(({ suspect }) => suspect > 0).map(originFinding),
     ...troubled.sort((one, other) => groupRank(one) - groupRank(other)).map(serviceFinding),

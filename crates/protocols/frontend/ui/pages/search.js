@@ -22,9 +22,14 @@ export function searchPage() {
   const [resource, matches] = [useCatalog({ kind: "search", text }), matcher(text)];
   const services = (useServices().data?.services ?? []).filter(({ name }) => matches(name.toLowerCase()));
   const hint =
-    "The search finds names, ids, addresses, versions, zones, owners, tags, origins and metadata, such as origin=east or team=shop. All words must match.";
+    "The search finds names, ids, addresses, versions, zones, owners, tags, origins and metadata, such as zone=north, tag=blue or team=shop. All words must match.";
   const content = loaded(resource, ({ instances, total }) => [
-    total ? instanceTable(instances.map((instance) => ({ instance }))) : empty("No instance matches", hint),
+    total
+      ? instanceTable(
+          instances.map((instance) => ({ instance })),
+          { order: "" },
+        )
+      : empty("No instance matches", hint),
     omissions(instances.length, total),
   ]);
   const { data } = resource;
@@ -39,7 +44,7 @@ export function searchPage() {
       card(
         "Services",
         shown.length < services.length && `${shown.length} of ${count(services.length, "service")}`,
-        serviceTable(shown, "services-"),
+        serviceTable(shown, "services-", ""),
       ),
     card("Instances", null, content),
   ];

@@ -1,12 +1,12 @@
 // One service: its instances, its timeline and its callers.
 
 import { setMinimum } from "../actions/instances.js";
-import { scopeText, setOverride } from "../actions/overrides.js";
+import { guardEffect, scopeText, setOverride } from "../actions/overrides.js";
 import { namespace } from "../api.js";
-import { matcher, searchText } from "../catalog/catalog.js";
+import { scorer, searchText } from "../catalog/catalog.js";
 import { mayOperate, mayRead } from "../data/access.js";
 import { countsOf, failoverOrigins, groupState, instanceState, isProblem } from "../data/health.js";
-import { useGuards, useInstances, useOverrides, useSettings, useTimeline } from "../data/services.js";
+import { useDepartures, useGuards, useInstances, useOverrides, useSettings } from "../data/services.js";
 import {
   badge,
   button,
@@ -66,12 +66,8 @@ export function servicePage(name) {
       callout("unknown", `No service with this name is registered in the namespace ${namespace()}.`),
     failover.length > 0 &&
       callout("warn", "Failed over: lookups return the standby copies of ", userText(some(failover)), "."),
-    guards.map(({ scope }) =>
-      callout(
-        "warn",
-        link(href("guards"), `A guard of ${scopeText(scope)}`),
-        " keeps instances with lapsed leases in responses.",
-      ),
+    guards.map((guard) =>
+      callout("warn", link(href("guards"), `A guard of ${scopeText(guard.scope)}`), ` ${guardEffect(guard)}.`),
     ),
     tabs("Parts of the service", [
       ["Instances", href("services", name), tab === ""],
@@ -94,19 +90,19 @@ function protects({ service, zone, namespace: space }, name, instances) {
 
 /** @param {string} name @param {ReturnType<typeof useInstances>} resource */
 function instanceCards(name, resource) {
-  const events = useTimeline(name).data?.events ?? [];
-  const changedAt = new Map(events.map(({ id, atMs }) => [id, atMs]));
+  const events = useDepartures(name).data?.events ?? [];
+  const leftAt = new Map(events.map(({ id, atMs }) => [id, atMs]));
   const overrides = useOverrides(name).data?.overrides ?? [];
-  const matches = matcher(param("filter"));
+  const score = scorer(param("filter"));
   const content = loaded(resource, ({ instances, nextPageToken }) => {
     if (instances.length === 0)
       return empty("No instances", "Check the name and the namespace. The timeline shows instances that have left.");
     const rows = instances.filter(
-      ({ instance }) => matches(searchText(instance)) && !(param("problems") && !isProblem(instance)),
+      ({ instance }) => score(searchText(instance)) > 0 && !(param("problems") && !isProblem(instance)),
     );
     const limit =
       nextPageToken && note(`Only the first ${number(instances.length)} instances are shown. The search finds all.`);
-    return [rows.length ? instanceTable(rows, changedAt) : empty("No instance matches the filters"), limit];
+    return [rows.length ? instanceTable(rows, { leftAt }) : empty("No instance matches the filters"), limit];
   });
   return [
     card("Instances", [problemsSwitch(), filterField("Filter instances")], content),

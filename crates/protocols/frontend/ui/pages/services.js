@@ -37,8 +37,8 @@ const COLUMNS = [
 ];
 
 /** @param {Summary[]} rows */
-export const serviceTable = (rows, prefix = "") =>
-  table({ label: "Services", columns: COLUMNS, rows, key: ({ name }) => name, order: "State", prefix });
+export const serviceTable = (rows, prefix = "", order = "State") =>
+  table({ label: "Services", columns: COLUMNS, rows, key: ({ name }) => name, order, prefix });
 
 export function servicesPage() {
   if (!mayRead(null))

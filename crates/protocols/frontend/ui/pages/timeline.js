@@ -37,8 +37,12 @@ function textField(label, name, placeholder) {
 /** The address gets the time in UTC, so that a link means the same everywhere. @param {string} label @param {string} name @param {string} placeholder */
 function timeField(label, name, placeholder) {
   const atMs = param(name).endsWith("Z") && Date.parse(param(name));
-  const onchange = (/** @type {Event} */ event) => setFilters({ [name]: absoluteTime(typed(event).trim()) });
-  return field(label, { placeholder, value: atMs ? localTime(atMs) : param(name), onchange });
+  const onchange = (/** @type {Event} */ event) => setFilters({ [name]: absoluteTime(typed(event).trim(), name) });
+  return field(label, {
+    placeholder,
+    value: atMs ? localTime(atMs).slice(0, param(name).length - 1) : param(name),
+    onchange,
+  });
 }
 
 /** @param {string[]} kinds */
@@ -60,7 +64,10 @@ function filterFields(kinds) {
 function pauseButton(timeline) {
   if (param("until")) return button("Follow", () => setFilters({ until: "" }));
   const newest = !param("older") && timeline?.events.at(-1);
-  return newest && button("Pause", () => setParams({ until: new Date(newest.atMs).toISOString() }));
+  if (!newest) return null;
+  // An age would move on, and pass the end.
+  const since = timeline?.periodStartMs ? new Date(timeline.periodStartMs).toISOString() : "";
+  return button("Pause", () => setParams({ since, until: new Date(newest.atMs).toISOString() }));
 }
 
 /** Pages are links, so that the browser's history leads back to newer ones. @param {Timeline | null} timeline */
@@ -100,8 +107,8 @@ export function timelineCard(service = "") {
   const isAll = !service && param("all") !== "";
   const query = {
     ...(isAll ? { allNamespaces: true } : { namespace: namespace(), service }),
-    since: absoluteTime(param("since")),
-    until: absoluteTime(param("until")),
+    since: absoluteTime(param("since"), "since"),
+    until: absoluteTime(param("until"), "until"),
     kinds: param("kind"),
     address: param("address"),
     // A summary would hide the words of its events.

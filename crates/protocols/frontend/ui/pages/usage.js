@@ -1,7 +1,7 @@
 // The usage of the cluster by limit, name and token, and the quotas.
 
 import { clearQuota, editQuota, LIMITS } from "../actions/quotas.js";
-import { mayManageCluster, mayReadCluster } from "../data/access.js";
+import { mayManageCluster, mayRead, mayReadCluster, mayReadKey } from "../data/access.js";
 import { read } from "../data/resources.js";
 import {
   actions,
@@ -14,6 +14,7 @@ import {
   link,
   loaded,
   note,
+  unknown,
   userText,
 } from "../view/components.js";
 import { h } from "../view/dom.js";
@@ -33,8 +34,8 @@ const QUOTA_LEVEL = 4;
 /** @param {string} name @param {number} value */
 const amount = (name, value) => (name.endsWith("bytes") ? size(value) : number(value));
 
-/** @param {number} used @param {number | null} limit */
-const fraction = (used, limit) => (limit === null ? 0 : limit === 0 ? 1 : used / limit);
+/** As in the metrics, an unused limit of 0 is not full. @param {number} used @param {number | null} limit */
+const fraction = (used, limit) => (limit === null ? 0 : used / Math.max(1, limit));
 
 /** @param {Quota} quota */
 const fullness = (quota) => Math.max(...LIMITS.map(([, limit, name]) => fraction(quota.usage[name], quota[limit])));
@@ -42,11 +43,12 @@ const fullness = (quota) => Math.max(...LIMITS.map(([, limit, name]) => fraction
 /** @param {string} name @param {number} used @param {number | null} limit */
 const usedOf = (name, used, limit) => amount(name, used) + (limit === null ? "" : ` of ${amount(name, limit)}`);
 
-/** @template T @param {(row: T) => number} share @returns {Column<T>} */
-const shareColumn = (share) => ({
+/** @template T @param {(row: T) => number} share @param {(row: T) => boolean} [mayBeHigher] @returns {Column<T>} */
+const shareColumn = (share, mayBeHigher) => ({
   title: "Share",
   cell: (row) => {
     const value = share(row);
+    if (value < ALMOST_FULL && mayBeHigher?.(row)) return unknown();
     return badge({
       tone: value >= 1 ? "bad" : value >= ALMOST_FULL ? "warn" : "good",
       label: `${number(Math.floor(100 * value))} %`,
@@ -85,11 +87,12 @@ const QUOTA_COLUMNS = [
     ([title, limit, name]) => ({
       title,
       kind: "number",
-      cell: (quota) => usedOf(name, quota.usage[name], quota[limit]),
+      cell: (quota) =>
+        quota.keysHidden && name !== "instances" ? unknown() : usedOf(name, quota.usage[name], quota[limit]),
       sort: ({ usage }) => usage[name],
     }),
   ),
-  shareColumn(fullness),
+  shareColumn(fullness, ({ keysHidden }) => keysHidden),
   {
     title: "Actions",
     kind: "actions",
@@ -100,6 +103,15 @@ const QUOTA_COLUMNS = [
       ),
   },
 ];
+
+const readsAll = () => mayRead("*", "*") && mayReadKey("*", "*");
+
+/** Whether the token may read anything that a column counts. @param {keyof Usage} column @param {string} pattern */
+function isCounted(column, pattern) {
+  const [space] = pattern.split("/");
+  if (column === "instances") return mayRead(null, space);
+  return column === "bytes" || mayReadKey(null, space);
+}
 
 export function usagePage() {
   const pattern = param("pattern");
@@ -113,6 +125,7 @@ export function usagePage() {
         {},
         `${count(total.instances, "instance")}, ${count(total.keys, "key")} and ${size(total.bytes)} in `,
         userText(pattern || "all namespaces"),
+        !readsAll() && ", as far as this token may read them",
       ),
     pattern && link(href("usage"), "Show all"),
   ];
@@ -122,7 +135,7 @@ export function usagePage() {
     largestCard("services", report.services, "keys"),
     largestCard("prefixes", report.prefixes, "instances"),
     report.truncated && note(`Only the ${TOP} largest of each kind are shown. Open a name to see its parts.`),
-    note("Only the services and keys that this token may read are counted."),
+    !readsAll() && note("Only the services and keys that this token may read are counted."),
   ]);
   return [heading("Usage", summary), content];
 }
@@ -163,13 +176,17 @@ function quotasCard() {
           order: "-Share",
           prefix: "quotas-",
         })
-      : empty("No quotas", "A quota limits the instances, keys and bytes of a team."),
+      : empty(
+          mayManageCluster() ? "No quotas" : "No quota is visible",
+          "A quota limits the instances, keys and bytes of a team.",
+        ),
   );
   return card(
     label,
     button("New quota", () => editQuota(), { kind: "primary", needs: needs() }),
     content,
-    !mayReadCluster() && note("Only the quotas for names that this token may read are shown."),
+    !mayManageCluster() &&
+      note("Quotas for names that this token may not read are omitted. All need the rule cluster-manage."),
   );
 }
 
@@ -203,13 +220,15 @@ function largestCard(kind, rows, omitted) {
       columns.push({
         title,
         kind: "number",
-        cell: ({ usage }) => amount(name, usage[name]),
+        cell: (row) => (isCounted(name, row.name) ? amount(name, row.usage[name]) : unknown()),
         sort: ({ usage }) => usage[name],
       });
   }
   return card(
     label,
     null,
-    rows.length ? table({ label, columns, rows, key: ({ name }) => name, prefix: `${kind}-` }) : empty(`No ${kind}`),
+    rows.length
+      ? table({ label, columns, rows, key: ({ name }) => name, prefix: `${kind}-` })
+      : empty(readsAll() ? `No ${kind}` : `No ${kind} are visible`),
   );
 }

@@ -6,6 +6,7 @@ import { actions, button, callout } from "./components.js";
 import { h, render } from "./dom.js";
 
 const NOTICE_MS = 6000;
+const REMARK_MS = 20_000;
 
 /**
  * @typedef {Record<string, string>} Values
@@ -17,7 +18,8 @@ const NOTICE_MS = 6000;
  * @property {boolean} [isDangerous]
  * @property {boolean} [isWide]
  * @property {boolean} [isFinal] There is nothing to cancel.
- * @property {(values: Values, data: FormData) => Promise<unknown>} submit The dialog stays open if it returns false.
+ * @property {(values: Values, data: FormData) => Promise<unknown>} submit
+ *   The dialog stays open if it returns false. A text is added to the notice.
  * @property {string} [done] The notice after the change.
  * @property {(problem: Problem, values: Values) => { label: string, run: () => Promise<unknown> } | false} [remedy]
  *   A further step that a refusal offers.
@@ -26,12 +28,24 @@ const NOTICE_MS = 6000;
 let dialogs = 0;
 let noticeTimer = 0;
 
-/** @param {string} text */
-function announce(text) {
+/** @param {string} text @param {string} remark */
+function announce(text, remark) {
   const notice = /** @type {HTMLElement} */ (document.getElementById("notice"));
-  render(notice, callout("good", text));
+  render(notice, callout("good", text, remark && h("p", {}, remark)));
   clearTimeout(noticeTimer);
-  noticeTimer = setTimeout(() => render(notice, []), NOTICE_MS);
+  noticeTimer = setTimeout(() => render(notice, []), remark ? REMARK_MS : NOTICE_MS);
+}
+
+/** @param {HTMLDialogElement} dialog */
+const isBusy = (dialog) => dialog.hasAttribute("aria-busy");
+
+/** A change that was sent cannot be cancelled, so its dialog stays until it has the result. @param {HTMLDialogElement} dialog */
+function closeUnlessBusy(dialog) {
+  if (!isBusy(dialog)) dialog.close();
+}
+
+export function closeDialogs() {
+  for (const dialog of document.querySelectorAll("dialog")) closeUnlessBusy(dialog);
 }
 
 /** Shows a question, and returns whether its change was made. @param {Question} question @returns {Promise<boolean>} */
@@ -44,18 +58,21 @@ export function ask(question) {
   const values = () => /** @type {Values} */ (Object.fromEntries(data()));
   /** @type {Problem | null} */
   let problem = null;
-  let isBusy = false;
+  let remark = "";
 
   const run = async (/** @type {() => Promise<unknown>} */ step) => {
-    if (isBusy) return;
-    [isBusy, problem] = [true, null];
+    if (isBusy(dialog)) return;
+    dialog.setAttribute("aria-busy", "true");
+    problem = null;
     draw();
     try {
-      if ((await step()) !== false) dialog.close("done");
+      const result = await step();
+      if (typeof result === "string") remark = result;
+      if (result !== false) dialog.close("done");
     } catch (error) {
       problem = problemOf(error);
     }
-    isBusy = false;
+    dialog.removeAttribute("aria-busy");
     readAgain();
     draw();
     if (problem) /** @type {HTMLElement | null} */ (dialog.querySelector("[role=alert]"))?.focus();
@@ -74,9 +91,11 @@ export function ask(question) {
     const remedy = problem && question.remedy?.(problem, values());
     const refusal =
       problem && callout("bad", problem.reason && h("code", {}, problem.reason), h("p", {}, problem.message));
+    const busy = { "aria-disabled": isBusy(dialog) && "true" };
+    const cancel = h("button", { type: "button", onclick: () => closeUnlessBusy(dialog), ...busy }, "Cancel");
     const confirm = h(
       "button",
-      { type: "submit", class: question.isDangerous ? "danger" : "primary", "aria-disabled": isBusy && "true" },
+      { type: "submit", class: question.isDangerous ? "danger" : "primary", ...busy },
       question.confirm,
     );
     const parts = [
@@ -86,7 +105,7 @@ export function ask(question) {
       h("div", { role: "alert", tabindex: "-1" }, refusal),
       actions(
         remedy && button(remedy.label, () => run(remedy.run), { kind: "danger" }),
-        !question.isFinal && button("Cancel", () => dialog.close()),
+        !question.isFinal && cancel,
         confirm,
       ),
     ];
@@ -94,11 +113,14 @@ export function ask(question) {
   };
 
   draw();
-  return show(dialog, question.done);
+  return show(dialog).then((isDone) => {
+    if (isDone && question.done) announce(question.done, remark);
+    return isDone;
+  });
 }
 
-/** @param {HTMLDialogElement} dialog @param {string} [done] @returns {Promise<boolean>} */
-function show(dialog, done) {
+/** @param {HTMLDialogElement} dialog @returns {Promise<boolean>} */
+function show(dialog) {
   // One press of Escape must not discard an edited text.
   dialog.addEventListener("input", ({ target }) => {
     if (target instanceof HTMLTextAreaElement) dialog.oncancel = (event) => event.preventDefault();
@@ -108,17 +130,27 @@ function show(dialog, done) {
   dialog.showModal();
   return new Promise((resolve) => {
     dialog.addEventListener("close", () => {
+      // A page cannot always keep Escape from closing a dialog.
+      if (isBusy(dialog)) return dialog.showModal();
       dialog.remove();
-      if (dialog.returnValue && done) announce(done);
       resolve(dialog.returnValue !== "");
     });
   });
 }
 
-/** A labelled field. @param {string} label @param {Attributes} attributes */
+/** A labelled field. It keeps its text while its name stays the same. @param {string} label @param {Attributes} attributes */
 export function field(label, attributes, tag = "input") {
-  return h("label", { key: label }, label, h(tag, { autocomplete: "off", spellcheck: "false", ...attributes }));
+  return h(
+    "label",
+    { key: String(attributes.name ?? label) },
+    label,
+    h(tag, { autocomplete: "off", spellcheck: "false", ...attributes }),
+  );
 }
+
+/** A labelled checkbox, whose value is absent unless it is checked. @param {string} label @param {string} name */
+export const checkbox = (label, name) =>
+  h("label", { key: name, class: "switch" }, h("input", { type: "checkbox", name }), label);
 
 /** A labelled list of options. @param {string} label @param {string} name @param {[value: string, text: string][]} options */
 export function choice(label, name, options) {

@@ -21,7 +21,7 @@ function probeText({ name, http, tcp, grpc, options }) {
 }
 
 /** The first check that fails, with its output; empty if there is none. @param {Instance} instance */
-export function failure({ checks }) {
+function failure({ checks }) {
   const failing =
     checks.find(({ health }) => health === "critical") ?? checks.find(({ health }) => health === "warning");
   return failing ? `${probeText(failing.check)}${failing.output && ` → ${failing.output}`}` : "";
@@ -121,13 +121,14 @@ function details({ instance, explanation }) {
 }
 
 /**
- * Shows instances. On the page of their service, `changedAt` has the time of the last event of each, and a row opens its details.
- * @param {Explained[]} rows @param {Map<string, number>} [changedAt]
+ * Shows instances. On the page of their service, `leftAt` has the time at which each last left the responses, and a
+ * row opens its details.
+ * @param {Explained[]} rows @param {{ leftAt?: Map<string, number>, order?: string }} options
  */
-export function instanceTable(rows, changedAt) {
-  const selected = changedAt ? param("instance") : "";
+export function instanceTable(rows, { leftAt, order = "State" } = {}) {
+  const selected = leftAt ? param("instance") : "";
   const name = (/** @type {Instance} */ { service, id }) => {
-    if (!changedAt) return link(href("services", service, { instance: id }), id);
+    if (!leftAt) return link(href("services", service, { instance: id }), id);
     const onclick = () => setParams({ instance: selected === id ? "" : id });
     return h(
       "button",
@@ -135,12 +136,12 @@ export function instanceTable(rows, changedAt) {
       userText(id),
     );
   };
-  const state = (/** @type {Explained} */ { instance, explanation }) => {
-    const [current, atMs] = [instanceState(instance), changedAt?.get(instance.id)];
+  const state = (/** @type {Explained} */ { instance, included, explanation }) => {
+    const atMs = !included && leftAt?.get(instance.id);
     const reason = failure(instance) || (instance.overrides.length > 0 && !isIdle(instance) && explanation);
     return [
-      badge(current),
-      current.tone !== "good" && atMs && h("span", { class: "faint" }, " ", time(atMs)),
+      badge(instanceState(instance)),
+      atMs && h("span", { class: "faint" }, " left the responses ", time(atMs)),
       reason && h("small", {}, userText(reason)),
     ];
   };
@@ -173,13 +174,13 @@ export function instanceTable(rows, changedAt) {
     },
     { title: "Actions", kind: "actions", cell: ({ instance }) => rowActions(instance) },
   ];
-  const hidden = [changedAt && "Service", !rows.some(({ instance }) => instance.origin) && "Origin"];
+  const hidden = [leftAt && "Service", !rows.some(({ instance }) => instance.origin) && "Origin"];
   return table({
     label: "Instances",
     columns: columns.filter(({ title }) => !hidden.includes(title)),
     rows,
-    key: ({ instance }) => (changedAt ? instance.id : `${instance.service}/${instance.id}`),
-    order: "State",
+    key: ({ instance }) => (leftAt ? instance.id : `${instance.service}/${instance.id}`),
+    order,
     reveal: selected,
     details: (row) => row.instance.id === selected && details(row),
   });
