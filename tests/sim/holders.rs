@@ -19,7 +19,8 @@ use std::{
 
 use quorate_client::{Builder, Client, Error, LeaseOptions, Lifetime, RegisterOptions};
 use quorate_model::{
-    Consistency, Filter, LeaseId, LeaseTtl, MinAvailable, RemoveAfter, Renewal, ResolvedInstance, ServiceName,
+    Consistency, Filter, LeaseId, LeaseTtl, MinAvailable, NamespaceName, RemoveAfter, Renewal, ResolvedInstance,
+    ServiceKey, ServiceName,
 };
 use quorate_tests::{id, parts, registration, service};
 
@@ -145,8 +146,12 @@ impl LeaseHolders {
         abandon_at: Duration,
     ) -> turmoil::Result {
         let granting = builder.clone().deadline(Duration::from_secs(20)).build()?;
+        let fleet = ServiceKey {
+            namespace: NamespaceName::default(),
+            service: service("fleet"),
+        };
         let minimum = MinAvailable::try_from(u32::try_from(RESOLVED_MIN)?)?;
-        while number == 1 && granting.set_min_available(&service("fleet"), minimum).await.is_err() {
+        while number == 1 && granting.set_min_available(&fleet, minimum).await.is_err() {
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
         let mut renewed_leases = Vec::new();

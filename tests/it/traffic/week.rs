@@ -60,7 +60,7 @@ impl Week<'_> {
                 let resolved = client.resolve(&service(&name), Filter::default()).await;
                 let instances = resolved.map_err(|error| error.to_string())?.value.instances;
                 let is_new = |id: &str| id == port.to_string();
-                ensure(instances.iter().any(|it| is_new(it.key().id.as_str())), "it is not")
+                ensure(instances.iter().any(|it| is_new(it.key().id.as_str())), String::new())
             })
             .await;
         }

@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, path::PathBuf};
 
 use clap::{ArgGroup, Args, Subcommand, ValueEnum, builder::NonEmptyStringValueParser};
-use quorate_model::{NamespaceName, RegionName, ServiceName, ServicePattern, ZoneName, limits::RULES_PER_ROLE_MAX};
+use quorate_model::{NamespaceName, RegionName, ServicePattern, ZoneName, limits::RULES_PER_ROLE_MAX};
 
 use crate::failure::Failure;
 

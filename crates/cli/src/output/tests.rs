@@ -180,6 +180,7 @@ pub(super) fn propagation(laggard_count: u32) -> Propagation {
     );
     let broken = laggard(Some(lagging(None, false)), "its stream broke");
     Propagation {
+        skipped: Vec::new(),
         laggards: [silent, slow, broken]
             .into_iter()
             .take(laggard_count as usize)

@@ -5045,6 +5045,9 @@ pub struct ListEventsResponse {
     /// use the value of that page.
     #[prost(uint64, tag = "9")]
     pub last_revision: u64,
+    /// The time that `since` of the request stands for, in milliseconds since the Unix epoch; absent without `since`.
+    #[prost(uint64, optional, tag = "10")]
+    pub period_start_ms: ::core::option::Option<u64>,
 }
 /// A range of revisions whose events a member lacks.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7508,6 +7511,10 @@ pub struct Quota {
     /// The current usage.
     #[prost(message, optional, tag = "5")]
     pub usage: ::core::option::Option<Usage>,
+    /// The quota counts keys that the caller may not read. Its keys and bytes are unknown: their usage is 0 here, and their
+    /// limits are absent.
+    #[prost(bool, tag = "6")]
+    pub keys_hidden: bool,
 }
 /// The usage of a namespace, a service or a prefix of keys.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -2,7 +2,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures::future::OptionFuture;
 use quorate_consensus::{Connector, Consensus};
 use quorate_model::MemberAddress;
 use quorate_registry::Tasks;

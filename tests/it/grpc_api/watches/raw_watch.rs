@@ -44,7 +44,7 @@ pub(super) fn subscribe(id: u64, watched: WatchTarget, from: Option<(u64, u64)>)
             revision: Revision::new(revision),
         }),
         loads: false,
-        mirror: (None, None, Vec::new()),
+        mirror: false,
     })
 }
 
