@@ -91,7 +91,7 @@ async fn new_name_does_not_escape_an_override() {
         }
         assert_eq!(api.get("/v1/agent/service/a").await.ok()["Service"], "web");
         register(&api, named("web")).await;
-        run(format!("override set shop {set} --reason=test --force")).await;
+        run(format!("override set shop {set} --reason=test --force --in-advance")).await;
         register(&api, named("shop")).await;
         run(format!("override clear web {cleared}")).await;
         run(format!("override clear shop {cleared}")).await;

@@ -269,6 +269,7 @@ async fn reads_show_guards_and_overrides_only_of_readable_services() {
             target: Some(cl::override_target::Target::ZoneOut(zone_out)),
         }),
         reason: "incident".to_owned(),
+        in_advance: true,
         ..cl::SetOverrideRequest::default()
     };
     call(&admin, "cluster.v1.Operator/SetOverride", &set).await.unwrap();

@@ -55,7 +55,7 @@ async fn reset_soon_after_the_loss_of_a_rule_removes_no_copy() {
 
     source.administer(&["role", "set", "reader", "read default/web"]).await;
     source
-        .administer(&["override", "set", "--zone-out=other", "--reason=test"])
+        .administer(&["override", "set", "--zone-out=other", "--in-advance", "--reason=test"])
         .await;
     wait_for_metric(listener, "withheld_removals", 3).await;
     assert_eq!(instances(&target.admin).await, "db/east.1:80 db/east.2:80 db/east.3:80");

@@ -127,7 +127,7 @@ async fn overrides_of_versions_follow_the_others_and_count_towards_the_page_size
         json!({"service": "web", "versionDisable": {"version": "2.0"}}),
     ];
     for (number, target) in targets.iter().enumerate().rev() {
-        let body = json!({"target": target, "reason": number.to_string()});
+        let body = json!({"target": target, "reason": number.to_string(), "inAdvance": true});
         api.send("PUT", "/v1/overrides", body.to_string()).await.ok();
     }
     for (size, expected) in [

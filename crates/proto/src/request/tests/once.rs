@@ -175,7 +175,7 @@ fn invalid_item_does_not_affect_the_others() {
 }
 
 #[test]
-fn propagation_timeout_defaults_to_ten_seconds_and_is_limited_to_five_minutes() {
+fn propagation_timeout_defaults_to_80_seconds_and_is_limited_to_ten_minutes() {
     let parsed = |timeout_ms| {
         let message = pb::DeregisterRequest {
             service: "payments".into(),
@@ -185,9 +185,9 @@ fn propagation_timeout_defaults_to_ten_seconds_and_is_limited_to_five_minutes() 
         };
         WithPropagation::<Deregister>::try_from(message).map(|parsed| parsed.propagate.unwrap().as_ms())
     };
-    assert_eq!(parsed(0), Ok(10_000));
-    assert_eq!(parsed(300_000), Ok(300_000));
-    assert_eq!(parsed(300_001).unwrap_err().field(), "propagate.timeout_ms");
+    assert_eq!(parsed(0), Ok(80_000));
+    assert_eq!(parsed(600_000), Ok(600_000));
+    assert_eq!(parsed(600_001).unwrap_err().field(), "propagate.timeout_ms");
 }
 
 #[test]
