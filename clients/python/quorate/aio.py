@@ -20,7 +20,7 @@ from .instance import Instance
 from .key_cache import CachedKeys, KeyCache
 from .keys import Keys
 from .lock import Lock
-from .registration import Registration
+from .registration import Registration, handle_sigterm
 from .watch import BaseWatch
 
 T = TypeVar("T")
@@ -195,6 +195,8 @@ async def _undoable(call: Callable[[], T], undo: Callable[[T], object], scope: S
 
 
 async def _register(register: Callable[[], Registration]) -> AsyncRegistration:
+    # Here, because the registration runs in another thread.
+    handle_sigterm()
     # The deregistration needs the response to a request in flight.
     return AsyncRegistration(await _undoable(register, Registration.close, Scope(interrupt=False)))
 

@@ -199,8 +199,10 @@ class Cluster:
         seen = self._seen
         if linearizable:
             return self.request("GET", path, [*query, ("consistency", "linearizable")])
+        # Members read keys linearizably by default, which needs a quorum.
+        stale = [*query, ("consistency", "stale")]
         if seen is None:
-            return self.request("GET", path, query, is_lookup=True)
+            return self.request("GET", path, stale, is_lookup=True)
         at_least = [("consistency.atLeast.epoch", seen[0]), ("consistency.atLeast.revision", seen[1])]
         try:
             return self.request("GET", path, [*query, *at_least], is_lookup=True)
@@ -209,7 +211,7 @@ class Cluster:
                 raise
             # The catalog was restored from a snapshot, or belongs to a new cluster.
             self._seen = None
-            return self.request("GET", path, query, is_lookup=True)
+            return self.request("GET", path, stale, is_lookup=True)
 
     def request(
         self,

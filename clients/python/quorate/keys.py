@@ -14,13 +14,11 @@ from .key_cache import KeyCache
 from .key_watch import KeyWatch
 from .leases import TTL_MAX, TTL_MIN, RenewedLease, WriteLease
 from .lock import Lock, acquire
-from .registration import _KEY_REJECTIONS, _WAIT_MAX, _check_propagation
+from .registration import _KEY_REJECTIONS, _WAIT_DEFAULT, _WAIT_MAX, _check_propagation
 from .transaction import Transaction, checked_key, checked_prefix, deletable_prefix, encoded
 
 # With the key in the query or the body. Proxies would normalize some keys in a path.
 _KEY_PATH = "/v1/keys/_"
-# The seconds that `wait=True` waits.
-_WAIT_DEFAULT = 10.0
 _ERRORS = {"STALE_GENERATION": ConditionFailedError, "ALREADY_EXISTS": LockHeldError}
 _NOT_PROPAGATED = "the write has taken effect, but {} of the members and clients may not have it"
 
@@ -34,7 +32,7 @@ class Keys:
     linearizable: whether a read includes the writes of all clients. Otherwise, it includes those of this client, and
         needs no quorum.
     comment: a text for the history.
-    wait: return only when all members have applied the write, and have sent it to their watching clients. After 10
+    wait: return only when all members have applied the write, and have sent it to their watching clients. After 80
         seconds, or after the given number, that ends with `NotPropagatedError`.
     """
 

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Mapping
 from types import TracebackType
 from typing import Any, final
 
-from . import cancellation
+from . import cancellation, termination
 from .cluster import Cluster
 from .errors import AccessDeniedError, NotPropagatedError, QuorateError, UnavailableError, invalid
 from .workers import DRAINED, GENERATION, INCARNATION, LEASE, Group
@@ -27,8 +27,11 @@ _CLOSED, _KEEPER, _REGISTERED, _DRAINED = range(4)
 _RETRY_MAX = 2.5
 # The longest pause while the token is refused. A guard keeps a lapsed instance until the next report.
 _DENIED_RETRY_MAX = 5.0
-# The longest propagation barrier that members accept, in seconds.
-_WAIT_MAX = 300
+# The default and the longest propagation barrier of members, in seconds. The default outlasts the caches of clients.
+_WAIT_DEFAULT = 80.0
+_WAIT_MAX = 600
+# The seconds for which SIGTERM waits for the propagation of a drain. The deregistration has to precede SIGKILL.
+_TERMINATION_WAIT = 5.0
 # The earlier writes whose outcomes the cluster retains. Enough for concurrent threads and workers, and little memory.
 _RETAINED_WRITES = 16
 # After these rejections, no copy of the write can take effect with its request key.
@@ -90,6 +93,7 @@ class Registration:
                 earlier._leave()
         self._start()
         _open.add(self)
+        handle_sigterm()
 
     def __repr__(self) -> str:
         return f"<Registration {self.service}/{self.id}{' closed' if self.closed else ''}>"
@@ -153,13 +157,23 @@ class Registration:
                 return
         self.close()
 
-    def drain(self, *, wait: bool = False, timeout: float = 10.0) -> bool:
+    def _terminate(self) -> None:
+        """Drains and deregisters the instance before the process dies of SIGTERM."""
+        try:
+            if os.getpid() == self._creator and not self.closed:
+                self.drain(wait=True, timeout=_TERMINATION_WAIT)
+        except QuorateError as error:
+            logger.warning("stopping %s without a complete drain: %s", self, error)
+        self._leave()
+
+    def drain(self, *, wait: bool = False, timeout: float = _WAIT_DEFAULT) -> bool:
         """Lets clients send no new work to the instance, so that it can complete its current work before `close`.
 
         Returns False if other workers still serve the instance. Then the instance is not drained, and only the
         registration of this worker ends. A drained instance is not registered again if its lease expires.
 
-        wait: return only when all members and all watching clients have applied the change.
+        wait: return only when all members and clients in reach have applied the change, and the caches of clients
+            that poll have expired.
         timeout: the seconds after which waiting ends with `NotPropagatedError`.
         """
         if not 0.001 <= timeout <= _WAIT_MAX:
@@ -345,16 +359,19 @@ class Registration:
 
 
 def _check_propagation(propagation: dict[str, Any], summary: str) -> None:
-    if not (count := int(propagation["laggardCount"])):
-        return
+    if skipped := propagation.get("skipped"):
+        logger.warning("no longer waiting for members and clients that are out of reach: %s", _describe(skipped))
+    if count := int(propagation["laggardCount"]):
+        raise NotPropagatedError("NOT_PROPAGATED", f"{summary.format(count)}: {_describe(propagation['laggards'])}")
+
+
+def _describe(laggards: list[dict[str, Any]]) -> str:
     # Ten examples keep the message readable.
-    laggards = [
+    return "; ".join(
         (f"client {laggard['session']['address']} at " if laggard["session"] else "")
         + f"member {laggard['memberId']}: {laggard['problem']}"
-        for laggard in propagation["laggards"][:10]
-    ]
-    message = f"{summary.format(count)}: {'; '.join(laggards)}"
-    raise NotPropagatedError("NOT_PROPAGATED", message)
+        for laggard in laggards[:10]
+    )
 
 
 def content(
@@ -393,6 +410,11 @@ def _is_running(pid: int) -> bool:
 
 # The registrations of this process that are not closed.
 _open: set[Registration] = set()
+
+
+def handle_sigterm() -> None:
+    """Lets SIGTERM end the registrations of this process. Has an effect only in the main thread."""
+    termination.install(lambda: [registration._terminate for registration in list(_open)])
 
 
 def _after_fork() -> None:

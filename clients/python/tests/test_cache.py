@@ -37,6 +37,18 @@ class Cache(TestCase):
 
         return self.member(respond), events.put
 
+    def test_moves_from_a_member_without_a_quorum_and_keeps_its_list_if_no_member_has_one(self):
+        ended = event("ended", 1, **error("NO_QUORUM", True))
+        refusal = 503, error("NO_QUORUM", True)
+        first = self.member(lambda _: refusal if first.calls[1:] else [OPENED + reset(1, "a"), ended])
+        second = self.member(lambda _: refusal if second.calls[1:] else [OPENED + put(2, "b"), ended])
+        with self.assertLogs("quorate", "WARNING") as logs:
+            cache = Quorate([first.address, second.address], timeout=1).cache("web")
+            self.addCleanup(cache.close)
+            self.eventually(lambda: any("NO_QUORUM" in line for line in logs.output), "refusal by all members")
+        self.assertEqual(second.calls[0].headers["Last-Event-ID"], "1-1")
+        self.assertEqual(state(cache), (["a", "b"], True))
+
     def test_list_is_stale_from_a_disconnect_until_the_next_confirmation(self):
         member, send = self.scripted()
         send(OPENED + reset(1, "a"))

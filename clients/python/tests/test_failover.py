@@ -161,7 +161,7 @@ class FailOver(TestCase):
         registry.request("PUT", "/v1/guards", {})
         self.assertEqual(registry.resolve("web"), [])
         self.assertEqual(member.calls[1].query["consistency.atLeast.revision"], ["5"])
-        self.assertEqual(member.calls[2].query, {})
+        self.assertEqual(member.calls[2].query, {"consistency": ["stale"]})
 
     def test_threads_share_a_client(self) -> None:
         member = self.member(resolved)

@@ -130,7 +130,7 @@ class Writes(Scripted):
             lambda: keys.list(None),
             lambda: keys.put("a", 8080),
             lambda: keys.put("a", "1", token=0),
-            lambda: keys.put("a", "1", wait=301),
+            lambda: keys.put("a", "1", wait=601),
             lambda: keys.delete_prefix("app"),
             lambda: keys.purge(),
             lambda: keys.rollback("a", prefix="a", revision=1),

@@ -15,7 +15,7 @@ def when_ready(server: Any) -> None:
 
     def drain_and_stop() -> None:
         try:
-            registration.drain(wait=True)
+            registration.drain(wait=True, timeout=20)  # Kubernetes sends SIGKILL after 30 s.
         except QuorateError as error:
             server.log.warning("stopping without a complete drain: %s", error)
         stop()
