@@ -4,6 +4,7 @@ import os
 import signal
 import subprocess
 import sys
+import tempfile
 import threading
 import unittest
 
@@ -35,11 +36,14 @@ RESPONSE = {"generation": 1, "leaseId": 1, "propagation": {"laggardCount": 0}}
 class Termination(TestCase):
     def terminate(self, member: Member, text: str) -> "subprocess.Popen[str]":
         """Starts a program, and sends SIGTERM when it serves."""
+        # A program that dies during its drain leaves a record of that for its successor.
+        directory = tempfile.TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
         process = subprocess.Popen(
             [sys.executable, "-W", "ignore::DeprecationWarning", "-c", PROLOGUE + text],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
-            env={**os.environ, "QUORATE_ENDPOINTS": member.address},
+            env={**os.environ, "QUORATE_ENDPOINTS": member.address, "TMPDIR": directory.name},
             cwd=support.SOURCE,
             text=True,
         )
