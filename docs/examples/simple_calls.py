@@ -2,6 +2,7 @@
 
 import json
 import os
+import signal
 import sys
 import threading
 from http.client import HTTPConnection
@@ -40,6 +41,7 @@ def check(step, response, expected):
     return response == expected
 
 
+signal.signal(signal.SIGTERM, lambda *_: sys.exit(128 + signal.SIGTERM))  # Runs the `finally` block.
 services = [start(name) for name in RESPONSES]
 results = []
 try:

@@ -4,8 +4,11 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"log"
+	"os/signal"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/consul/api"
@@ -18,6 +21,9 @@ func main() {
 }
 
 func run() error {
+	// A signal ends the loop, so that the service is deregistered.
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
+	defer stop()
 	client, err := api.NewClient(api.DefaultConfig())
 	if err != nil {
 		return err
@@ -37,7 +43,7 @@ func run() error {
 	defer agent.ServiceDeregister("web-1")
 
 	options := &api.QueryOptions{}
-	for round := 0; round < 3; round++ {
+	for round := 0; round < 3 && ctx.Err() == nil; round++ {
 		// More often than the TTL, so that one late request does no harm.
 		if err := agent.UpdateTTL("service:web-1", "", api.HealthPassing); err != nil {
 			return err

@@ -3,10 +3,13 @@
 Needs py-consul or python-consul. CONSUL_HTTP_ADDR is the address of a member, and defaults to 127.0.0.1:8500.
 """
 
+import signal
+import sys
 import time
 
 import consul
 
+signal.signal(signal.SIGTERM, lambda *_: sys.exit(128 + signal.SIGTERM))  # Runs the `finally` block.
 client = consul.Consul()
 client.agent.service.register(
     "web",

@@ -80,6 +80,7 @@ async fn readme(cluster: &Client) -> Outcome {
         Client,
         model::{Endpoint, Filter, InstanceSpec, SpecParts},
     };
+    use tokio::signal::unix::{SignalKind, signal};
 
     let client = Client::builder().endpoints(["127.0.0.1:7301".parse()?]).build()?;
     // Building does not connect.
@@ -91,13 +92,19 @@ async fn readme(cluster: &Client) -> Outcome {
         protocol: None,
     };
     let spec = InstanceSpec::new(SpecParts::new(endpoint.into()))?;
-    // Registered as long as this process runs.
+    // Registered until `close`, or for 15 s after this process dies.
     let registration = client
         .registration("web".parse()?, "web-3".parse()?, spec.into())
         .open()
         .await?;
     let found = client.resolve(&"web".parse()?, Filter::default()).await?;
     println!("{} instances", found.value.instances.len());
+    // Only compiled: the handler would apply to all tests of this process.
+    let _serving = async {
+        // Serve requests until SIGTERM.
+        signal(SignalKind::terminate())?.recv().await;
+        Outcome::Ok(())
+    };
     registration.close().await?;
     assert_eq!(found.value.instances.len(), 1);
     Ok(())
