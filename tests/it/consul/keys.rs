@@ -179,7 +179,7 @@ async fn key_with_a_native_lock_cannot_be_changed() {
         );
     }
     let (own, shown) = (
-        super::sessions::create(&api, json!({})).await,
+        super::sessions::create(&api, json!({ "Checks": [] })).await,
         before[1]["Session"].as_str().unwrap(),
     );
     for query in [format!("acquire={own}"), format!("release={shown}")] {
@@ -313,5 +313,5 @@ async fn keys_and_sessions_need_a_finished_upgrade() {
     }
     cluster.run_ok(&["upgrade", "finish"]).await;
     put_ok(&api, "/v1/kv/a", "1").await;
-    assert_eq!(put(&api, "/v1/session/create", "").await.0, 200);
+    assert_eq!(put(&api, "/v1/session/create", r#"{"TTL": "1h"}"#).await.0, 200);
 }

@@ -111,7 +111,7 @@ async fn new_name_ends_only_the_sessions_that_depend_on_the_checks() {
     let api = api(&cluster, 1);
     register(&api, named("web")).await;
     let dependent = sessions::create(&api, json!({ "Checks": ["service:a"] })).await;
-    let independent = sessions::create(&api, json!({})).await;
+    let independent = sessions::create(&api, json!({ "Checks": [] })).await;
     for (name, expected) in [("web", 200), ("shop", 404)] {
         register(&api, named(name)).await;
         assert_eq!(sessions::renew(&api, &dependent).await, expected, "{name}");

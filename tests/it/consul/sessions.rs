@@ -159,10 +159,20 @@ async fn failed_or_removed_check_ends_its_sessions() {
 }
 
 #[tokio::test]
+async fn session_that_only_the_failure_of_an_agent_would_end_is_refused() {
+    let cluster = start(1, "").await;
+    let api = api(&cluster, 1);
+    for body in ["", r#"{"TTL": "0s", "Checks": ["serfHealth"]}"#] {
+        let (status, text) = put(&api, "/v1/session/create", body).await;
+        assert!(status == 400 && text.contains("set a TTL"), "{body}: {status} {text}");
+    }
+}
+
+#[tokio::test]
 async fn operators_find_and_break_the_locks_of_sessions_that_never_end() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);
-    let endless = create(&api, json!({ "LockDelay": "1m" })).await;
+    let endless = create(&api, json!({ "LockDelay": "1m", "Checks": [] })).await;
     let limited = create(&api, json!({ "TTL": "24h" })).await;
     assert!(acquire(&api, "abandoned", &endless).await && acquire(&api, "limited", &limited).await);
     assert_eq!(renew(&api, &endless).await, 200);
@@ -190,7 +200,7 @@ async fn session_lives_twice_its_ttl_after_its_last_renewal() {
     let api = api(&cluster, 1);
     let (id, endless) = (
         create(&api, json!({ "TTL": "10s" })).await,
-        create(&api, json!({})).await,
+        create(&api, json!({ "Checks": [] })).await,
     );
     assert!(acquire(&api, "job", &id).await);
     let index = entry(&api, "job").await["ModifyIndex"].take();

@@ -31,7 +31,7 @@ async fn transact(api: &HttpApi, operations: &[Value]) -> (u16, Value) {
 async fn follower_returns_the_results_of_reads_among_writes() {
     let cluster = start(2, "").await;
     let api = api(&cluster, cluster.followers().await[0].number());
-    let id = create(&api, json!({})).await;
+    let id = create(&api, json!({ "Checks": [] })).await;
     assert!(write(&api, "PUT", "app/b", &"x".repeat(512 << 10)).await);
     let operations = [
         with(verb("lock", "app/lock"), "Session", &*id),

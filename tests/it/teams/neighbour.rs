@@ -77,7 +77,11 @@ impl Neighbour {
     }
 
     async fn lock_with_sessions(&self) {
-        let kinds = [json!({}), json!({"TTL": "60s"}), json!({"Checks": ["b-checked"]})];
+        let kinds = [
+            json!({"Checks": []}),
+            json!({"TTL": "60s"}),
+            json!({"Checks": ["b-checked"]}),
+        ];
         for mut settings in kinds {
             settings["LockDelay"] = json!("0s");
             let session = call(&self.consul, "PUT /v1/session/create", settings).await;

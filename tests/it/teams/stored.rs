@@ -72,7 +72,7 @@ pub(super) fn delete_keys(prefix: &str) -> Request {
 /// Exhausts the limits that version 0.3.0 has as well. Most of them stay exhausted.
 pub(super) async fn exhaust_released_limits(site: &Site) {
     locks_with_checks(site).await;
-    let endless = |_: usize| session(json!({}));
+    let endless = |_: usize| session(json!({"Checks": []}));
     fill(
         site,
         site.consul().await,

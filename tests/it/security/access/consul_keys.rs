@@ -49,7 +49,12 @@ async fn each_route_needs_a_rule_for_its_keys() {
         ("PUT", format!("session/renew/{id}"), no_body(), writes),
         ("PUT", format!("kv/app/lock?release={id}"), no_body(), writes),
         ("PUT", format!("session/destroy/{id}"), no_body(), writes),
-        ("PUT", "session/create".to_owned(), no_body(), [403, 403, 200, 403, 200]),
+        (
+            "PUT",
+            "session/create".to_owned(),
+            json!({ "TTL": "1h" }).to_string(),
+            [403, 403, 200, 403, 200],
+        ),
     ] {
         let mut found = Vec::new();
         for caller in &callers {
@@ -74,7 +79,7 @@ async fn lists_and_indexes_show_nothing_of_other_keys_and_sessions() {
     // Responses of this length are cached.
     put_ok(other, "/v1/kv/other/a", "x".repeat(20_000)).await;
     let before = other.get("/v1/kv/?recurse").await;
-    let id = create(owner, json!({})).await;
+    let id = create(owner, json!({ "Checks": [] })).await;
     put_ok(owner, &format!("/v1/kv/app/lock?acquire={id}"), "x".repeat(20_000)).await;
     assert_eq!(owner.get("/v1/kv/?recurse").await.ok()[0]["Key"], "app/lock");
     let after = other.get("/v1/kv/?recurse").await;
@@ -97,8 +102,8 @@ async fn operator_finds_and_ends_the_sessions_of_a_revoked_token() {
     let cluster = consul::start(1, "").await;
     let secret = cluster.run_ok(&["token", "create", "--role=admin"]).await;
     let (api, id) = (consul::api(&cluster, 1), secret.split('_').nth(1).unwrap());
-    create(&api, json!({})).await;
-    create(&api.with("x-consul-token", secret.trim()), json!({})).await;
+    create(&api, json!({ "Checks": [] })).await;
+    create(&api.with("x-consul-token", secret.trim()), json!({ "Checks": [] })).await;
     let listed = cluster.run_ok(&["lease", "list", "--token-id", id]).await;
     assert!(listed.contains(id) && listed.contains("\n1 lease;"), "{listed}");
 

@@ -106,7 +106,7 @@ async fn usage_and_metrics_name_only_readable_keys() {
 async fn full_quota_lets_a_holder_release_and_a_standby_wait() {
     let cluster = consul::start(1, "").await;
     let api = consul::api(&cluster, 1);
-    let session: Value = serde_json::from_str(&put(&api, "/v1/session/create", "{}").await.1).unwrap();
+    let session: Value = serde_json::from_str(&put(&api, "/v1/session/create", r#"{"Checks": []}"#).await.1).unwrap();
     let id = session["ID"].as_str().unwrap();
     put_ok(&api, &format!("/v1/kv/held?acquire={id}"), "old").await;
     quorate(&cluster, "quota set default/* --bytes 1", 0).await;

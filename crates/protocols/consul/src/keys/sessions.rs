@@ -32,6 +32,10 @@ use crate::{
 
 const MISSING_NODE: &str = "Missing node registration";
 
+const NEEDS_TTL: &str = "A session with only the check serfHealth would keep its locks after its host fails, because \
+    Quorate has no agent on that host: set a TTL and renew the session, or name a check of a service. For a session \
+    that never ends, set \"Checks\": []";
+
 /// The attempts to create a session. Each further attempt needs a further replacement of an instance.
 const ATTEMPTS_MAX: usize = 16;
 
@@ -68,6 +72,9 @@ pub(crate) async fn create(call: Arc<Call>) -> Result<Response, Refusal> {
     let request = SessionRequest::parse(fields, &call.agent)?;
     call.check_scope()?;
     let mut required = requirements(&call, &request).await?;
+    if request.ttl.is_none() && required.is_empty() && request.description.check_ids().contains(AGENT_HEALTH) {
+        return Err(Refusal::bad_request(NEEDS_TTL));
+    }
     for _ in 0..ATTEMPTS_MAX {
         let session = ConsulSession {
             description: json!(request.description).to_string(),
