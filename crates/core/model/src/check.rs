@@ -22,6 +22,9 @@ pub use vantage::Vantage;
 /// prefixes of the texts.
 const FIXED_LEN: usize = 64;
 
+/// The name of the check of a host. No id of a check in the Consul API maps to it.
+const HOST_CHECK: &str = "x--host";
+
 /// Index of an endpoint in the list of its instance: 0 up to [`limits::ENDPOINTS_MAX`] - 1.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EndpointIndex(u8);
@@ -88,6 +91,18 @@ impl Check {
             pace: Pace::default(),
             vantage: Vantage::default(),
         }
+    }
+
+    /// A check that fails only if the host of the first endpoint is unreachable: a refused connection passes.
+    #[must_use]
+    #[expect(clippy::missing_panics_doc, reason = "the name is a valid constant")]
+    pub fn of_host() -> Self {
+        Self::new(HOST_CHECK.parse().expect("the name is valid"), Probe::Tcp)
+    }
+
+    /// Whether this is the [check of a host](Self::of_host).
+    pub fn is_of_host(&self) -> bool {
+        self.probe == Probe::Tcp && self.name.as_str() == HOST_CHECK
     }
 
     /// Whether a result of one check is also valid for the other: both probe the same endpoint in the same way.

@@ -46,7 +46,11 @@ impl FeatureLevel {
     /// | 5 | suspect instances are the last resort; lapsed instances give way in a full quota |
     /// | 5 | a drain ends when another host takes its id; all recovered guards end at once |
     /// | 5 | the cluster records how long its clients can keep an old state |
+    /// | 5 | members check the host of a service that the Consul API registers without a check |
     pub const NEWEST: Self = Self(5);
+
+    /// The level from which all members can run the [check of a host](crate::Check::of_host).
+    pub const HOST_CHECKS: Self = Self(5);
 
     /// The level from which access can be controlled.
     pub const ACCESS: Self = Self(2);

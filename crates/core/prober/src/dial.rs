@@ -62,6 +62,16 @@ pub(crate) enum DialError {
     Failed { address: SocketAddr, error: io::Error },
 }
 
+impl DialError {
+    /// The cause of a failed connection attempt.
+    pub(crate) fn io_kind(&self) -> Option<io::ErrorKind> {
+        let Self::Failed { error, .. } = self else {
+            return None;
+        };
+        Some(error.kind())
+    }
+}
+
 /// Opens a connection to the first IP address of `endpoint` that the policy allows and that accepts it.
 pub(crate) async fn connect_allowed(
     dial: &dyn Dial,

@@ -11,7 +11,11 @@ use hyper_util::rt::TokioIo;
 use quorate_model::{Clock, Endpoint, Tls};
 use tokio::time::timeout;
 
-use crate::{ProbeConfig, dial::Purpose, probe::ProbeClient, probe::describe};
+use crate::{
+    ProbeConfig,
+    dial::Purpose,
+    probe::{Contact, ProbeClient, describe},
+};
 
 /// The memory for the headers of a response: more than any healthy server sends.
 const HEADERS_LEN_MAX: usize = 32 << 10;
@@ -26,6 +30,12 @@ impl InstanceClient {
     /// Creates a client with the connections, the network rules and the certificate authorities of probes.
     pub fn new(config: ProbeConfig, clock: Arc<dyn Clock>) -> Self {
         Self(ProbeClient::new(config, clock))
+    }
+
+    /// Whether the host of an endpoint accepts or refuses a connection within `time_max`.
+    #[boxed]
+    pub async fn reaches_host(&self, endpoint: &Endpoint, time_max: Duration) -> bool {
+        self.0.probe_host(endpoint, time_max).await.contact == Contact::Responded
     }
 
     /// Sends a request to an endpoint, and returns the response with a body of at most `len_max` bytes. Uses TLS if the

@@ -3,7 +3,7 @@
 mod grpc;
 mod http;
 
-use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
+use std::{io::ErrorKind, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
 use futures::FutureExt as _;
@@ -153,6 +153,9 @@ impl ProbeClient {
 
     /// Probes the target once, within the timeout of its check.
     pub(crate) async fn probe(&self, target: &CheckTarget) -> ProbeResult {
+        if target.check().is_of_host() {
+            return self.probe_host(target.endpoint(), target.timeout()).await;
+        }
         let probe = &target.check().probe;
         let team = target.team.filter(|_| target.endpoint().address.host().is_some());
         let of_team = team.and_then(|team| self.config.dial.for_team(team)).map(|dial| {
@@ -164,6 +167,27 @@ impl ProbeClient {
         client
             .probe_endpoint(probe, target.options(), target.endpoint(), target.timeout())
             .await
+    }
+
+    /// Fails only if the host does not respond to a connection attempt, or the network reports it as unreachable.
+    pub(crate) async fn probe_host(&self, endpoint: &Endpoint, time_max: Duration) -> ProbeResult {
+        let ProbeConfig { dial, policy, .. } = &self.config;
+        let connecting = dial::connect_allowed(&**dial, policy, endpoint, Purpose::HarmlessCheck);
+        let Ok(connected) = timeout(time_max, connecting).await else {
+            return ProbeResult::timeout(time_max);
+        };
+        let mut result = ProbeResult::responded(Verdict::Passing, CheckOutput::default());
+        if let Err(error) = connected {
+            match error.io_kind() {
+                Some(ErrorKind::ConnectionRefused) => {}
+                Some(ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable | ErrorKind::TimedOut) => {
+                    return Err(ProbeFailure::from(error)).into();
+                }
+                // The policy or the resources of this member have prevented the attempt.
+                _ => result.contact = Contact::Forbidden,
+            }
+        }
+        result
     }
 
     /// Probes the target once on behalf of another member. At a local address, another program could respond here.

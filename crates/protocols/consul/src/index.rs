@@ -466,7 +466,7 @@ impl Entries {
             .chain([node])
         {
             self.services.set(&id, &source, key, presence);
-            for check in instance.spec().checks() {
+            for check in instance.spec().checks().iter().filter(|check| !check.is_of_host()) {
                 let check = checks::id(&id, check.name.as_str(), &attributes);
                 self.checks.set(&check.into(), &source, key, presence);
             }

@@ -24,7 +24,7 @@ use std::sync::{Arc, Mutex};
 
 use axum::{Router, extract::Request};
 use quorate_gateway::Gateway;
-use quorate_registry::{Preparation, Registry, TaskPolicy};
+use quorate_registry::{InstanceClient, Preparation, Registry, TaskPolicy};
 use rand::rngs::StdRng;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
@@ -44,6 +44,8 @@ pub struct Parts {
     pub registry: Registry,
     /// The requests of the registry for the index to catch up.
     pub preparations: mpsc::Receiver<Preparation>,
+    /// Tests whether the member reaches the host of a service.
+    pub instances: InstanceClient,
     /// The host at which clients reach the member. It is the node of clients on the same host.
     pub host: String,
     /// The name of the own datacenter, in lower case.
@@ -64,6 +66,7 @@ struct Shared {
     key_responses: keys::ResponseCache,
     key_queries: keys::Counters,
     locks: Locks,
+    instances: InstanceClient,
     host: String,
     datacenter: Arc<str>,
     random: Mutex<StdRng>,
@@ -80,6 +83,7 @@ pub fn router(parts: Parts) -> Router {
         key_responses: keys::ResponseCache::new(keys::CACHE_LEN_MAX),
         key_queries: keys::Counters::default(),
         locks: Locks::new(),
+        instances: parts.instances,
         host: parts.host,
         datacenter: parts.datacenter.into(),
         random: Mutex::new(parts.random),

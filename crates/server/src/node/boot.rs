@@ -102,9 +102,9 @@ pub(super) async fn boot(
     let dns_queries = serve_peers(peer_listener, tls, &consensus, &registry, &tasks.peers);
     enter_cluster(&config, &consensus, (&disk, had_data), &mut *random, &connector, tasks).await?;
     let protocols = Protocols::new(&config, &registry, &client_ports);
-    let serving_status = protocols.serve_native(instances, &mut *random);
+    let serving_status = protocols.serve_native(instances.clone(), &mut *random);
     protocols.serve_dns(dns_sockets, dns_queries, &mut *random)?;
-    protocols.serve_consul(consul_listener, consul_preparations, &mut *random)?;
+    protocols.serve_consul(consul_listener, consul_preparations, instances, &mut *random)?;
     protocols.serve_eureka(eureka_listener, &mut *random)?;
     let (client, peer) = (config.listeners().client().listen(), config.listeners().peer().listen());
     tracing::info!(%identity, name = %config.name(), client_door = %client, peer_door = %peer, "started");

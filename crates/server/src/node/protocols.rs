@@ -154,6 +154,7 @@ impl<'a> Protocols<'a> {
         &self,
         listener: Option<Box<dyn Listener>>,
         preparations: mpsc::Receiver<Preparation>,
+        instances: InstanceClient,
         random: &mut (dyn Rng + Send),
     ) -> Result<(), NodeError> {
         let (Some(settings), Some(listener)) = (self.config.consul(), listener) else {
@@ -163,6 +164,7 @@ impl<'a> Protocols<'a> {
             gateway: self.gateway_with_token("consul_token_file", settings.token_file())?,
             registry: self.registry.clone(),
             preparations,
+            instances,
             host: self.config.listeners().client().advertise().host().to_string(),
             datacenter: self.config.datacenter().to_owned(),
             random: StdRng::from_rng(random),

@@ -122,6 +122,25 @@ async fn probe_target<P: Future>(
     tokio::join!(prober.probe(target), serve(remote))
 }
 
+#[tokio::test(start_paused = true)]
+async fn check_of_a_host_fails_only_if_the_host_does_not_respond() {
+    for (address, passes, contact) in [
+        ("10.0.0.1", true, Contact::Responded),
+        ("10.0.0.2", false, Contact::NoResponse),
+        ("127.0.0.1", true, Contact::Forbidden),
+    ] {
+        // It refuses all other connections.
+        let dial = SingleConnection {
+            unresponsive: "10.0.0.2".parse().ok(),
+            ..SingleConnection::default()
+        };
+        let endpoint = target(address, Probe::Tcp).endpoint().clone();
+        let target = super::harness::target("a", endpoint, Check::of_host());
+        let result = prober(dial, Trust::none()).probe(&target).await;
+        assert_eq!((result.is_passing(), result.contact), (passes, contact), "{address}");
+    }
+}
+
 /// Reads a request up to the end of its headers.
 async fn request(io: &mut (impl tokio::io::AsyncRead + Unpin)) -> String {
     let mut read = Vec::new();

@@ -86,6 +86,14 @@ pub(crate) fn of(
         }
     });
     let mut checks: Vec<Check> = checks.collect();
+    // The program has not registered the check of its host, so that check appears only when it fails.
+    if attributes.is_some() && instance.spec().checks().iter().any(quorate_model::Check::is_of_host) {
+        checks.retain(|check| check.status == Status::Critical);
+        for check in &mut checks {
+            check.id = format!("_host:{service_id}");
+            check.withheld = None;
+        }
+    }
     if attributes.is_none() && instance.instance.lease().is_some() {
         checks.push(Check {
             id: default_id(service_id, None),

@@ -49,6 +49,8 @@ pub(super) struct Edit {
     owner: String,
     /// The checks, each with the endpoint that members probe.
     checks: Vec<(Check, CheckOptions, Option<Target>)>,
+    /// A host that has responded to a member. Members check it while the service is there and has no other check.
+    pub(super) reached_host: Option<String>,
     pub(super) attributes: Attributes,
     /// The status and the output of the checks that clients report, by name. A new generation starts without them.
     pub(super) results: BTreeMap<String, (Verdict, String)>,
@@ -88,6 +90,7 @@ impl Edit {
             defined_tags: None,
             owner,
             checks: Vec::new(),
+            reached_host: None,
             attributes: Attributes {
                 uses_node_address: true,
                 has_no_port: true,
@@ -146,7 +149,12 @@ impl Edit {
             zone: text(spec.locality().zone.as_ref()),
             metadata: metadata.collect(),
             tags: spec.tags().clone(),
-            checks: checks.collect(),
+            checks: checks.filter(|(check, ..)| !check.is_of_host()).collect(),
+            reached_host: spec
+                .checks()
+                .iter()
+                .any(Check::is_of_host)
+                .then(|| endpoints[0].address.to_string()),
             results: results.collect(),
             critical: critical.map(|(check, _)| check.name.to_string()).collect(),
             before: Some(Arc::clone(&instance.instance)),
@@ -178,6 +186,7 @@ impl Edit {
         self.metadata.clone_from(&service.meta);
         (self.region, self.zone) = (service.region.clone(), service.zone.clone());
         self.defined_tags = Some(service.tags.clone());
+        self.reached_host = None;
         self.attributes = Attributes {
             is_external: service.is_external,
             uses_node_address: service.address.is_empty(),
@@ -351,6 +360,12 @@ impl Edit {
                 },
                 options,
             ));
+        }
+        if checks.is_empty() && self.reached_host.as_ref() == Some(&targets[0].host) {
+            let mut options = CheckOptions::default();
+            options.initial = Some(Verdict::Passing);
+            options.remove_after = Some(RemoveAfter::from_ms(limits::REMOVE_AFTER_MS_MAX)?);
+            checks.push((Check::of_host(), options));
         }
         let protocols = iter::once(self.protocol.clone()).chain(iter::repeat(optional(CHECK_PROTOCOL)?));
         let endpoints: Result<Vec<Endpoint>, _> = targets.iter().zip(protocols).map(endpoint).collect();

@@ -1,10 +1,10 @@
 //! `/v1/agent/service`: registers and removes services on the node of the client.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use http::StatusCode;
 use quorate_consul_mapping::attributes::{Attributes, ServiceId};
-use quorate_model::{Address, InstanceKey, Port, ResolvedInstance};
+use quorate_model::{Address, Endpoint, FeatureLevel, InstanceKey, Port, ResolvedInstance};
 
 use super::{
     edit::Edit,
@@ -16,21 +16,48 @@ use crate::{call::Call, lookup, refusal::Refusal, request::service::ServiceDefin
 /// The further addresses that a service remembers of its program: enough for a NAT gateway or a host with several.
 const SOURCES_MAX: usize = 8;
 
+/// How long a firewall that drops connections delays the registration of a service without a check.
+const HOST_WAIT_MAX: Duration = Duration::from_millis(250);
+
 pub(crate) async fn register(call: Arc<Call>) -> Result<(), Refusal> {
     let service = ServiceDefinition::parse(call.fields().await?)?;
     let replaces_checks = call.parameters.boolean("replace-existing-checks")?;
-    execute(&call, |plan| plan_registration(plan, &service, replaces_checks)).await
+    let reached = reached_host(&call, &service).await;
+    execute(&call, |plan| {
+        plan_registration(plan, &service, replaces_checks, reached.as_ref())
+    })
+    .await
+}
+
+/// The address of the client, if it is that of a service without a check, and responds at its port. Only then is a later
+/// silence evidence that the host is gone, and not the effect of a firewall.
+async fn reached_host(call: &Call, service: &ServiceDefinition) -> Option<String> {
+    let ip = call.admitted.address()?.ip().to_canonical();
+    let host = ip.to_string();
+    if ip.is_loopback() || !service.checks.is_empty() || !(service.address.is_empty() || service.address == host) {
+        return None;
+    }
+    let endpoint = Endpoint {
+        address: host.parse().ok()?,
+        port: u32::from(service.port).try_into().ok()?,
+        protocol: None,
+    };
+    let is_reached = call.shared.instances.reaches_host(&endpoint, HOST_WAIT_MAX).await;
+    is_reached.then_some(host)
 }
 
 async fn plan_registration<'a>(
     mut plan: Plan<'a>,
     service: &ServiceDefinition,
     replaces_checks: bool,
+    reached: Option<&String>,
 ) -> Result<Plan<'a>, Refusal> {
     let agent = &plan.call.agent;
     let node = node_of_same(&mut plan, service)?.unwrap_or_else(|| agent.clone());
+    let reached = reached.filter(|_| plan.view.0.feature_level() >= FeatureLevel::HOST_CHECKS);
     let define = |edit: &mut Edit| {
         edit.define(service);
+        edit.reached_host = reached.cloned();
         if replaces_checks {
             edit.retain_checks(&service.checks);
         }
