@@ -435,3 +435,25 @@ fn find_or_add(targets: &mut Vec<Target>, target: &Target) -> u32 {
     });
     u32::try_from(index).expect("an instance has few endpoints")
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::request::fields::Fields;
+
+    #[test]
+    fn host_is_checked_only_if_it_was_reached_and_its_service_has_no_check() {
+        for (body, reached, expected) in [
+            (r#"{"Name": "web"}"#, Some("10.0.0.5"), true),
+            (r#"{"Name": "web"}"#, None, false),
+            (r#"{"Name": "web", "Address": "10.0.0.6"}"#, Some("10.0.0.5"), false),
+            (r#"{"Name": "web", "Check": {"TTL": "10s"}}"#, Some("10.0.0.5"), false),
+        ] {
+            let mut edit = Edit::new(&ServiceId::new("10.0.0.5", "web"), "10.0.0.5");
+            edit.define(&ServiceDefinition::parse(Fields::parse(body.as_bytes()).unwrap()).unwrap());
+            edit.reached_host = reached.map(str::to_owned);
+            let spec = edit.to_spec(1.try_into().unwrap(), FeatureLevel::NEWEST).unwrap();
+            assert_eq!(spec.checks().iter().any(Check::is_of_host), expected, "{body}");
+        }
+    }
+}
