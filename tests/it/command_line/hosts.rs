@@ -131,7 +131,9 @@ async fn override_succeeds_only_if_it_takes_out_all_that_it_names() {
         ("override set --zone-out=a --reason=r --wait", 4),
         ("override set --zone-out=a --reason=r --wait -A", 0),
         ("pick db -n staging", 3),
+        ("deregister db --id=b -n staging", 0),
         ("override clear --zone-out=a -A", 0),
+        ("register db --id=b --address=10.0.0.2 --port=80 --zone=a -n staging", 0),
         ("pick db -n staging", 0),
     ] {
         let finished = cluster.run(&line.split(' ').collect::<Vec<_>>()).await;

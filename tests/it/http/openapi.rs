@@ -98,9 +98,7 @@ async fn description_has_all_parameters_that_routes_accept() {
         }
     }
     assert_eq!(missing, [""; 0]);
-    for name in ["mirrorId", "former_mirror_id", "mirrorExports"] {
-        assert_eq!(http.get(&format!("/v1/watch?{name}=7")).await.status, 400);
-    }
+    assert_eq!(http.get("/v1/watch?mirror=true").await.status, 400);
     assert!(has_parameter(&paths["/v1/watch"]["get"], "Last-Event-ID"));
     // Generated clients write an empty object as `true` in a query, and a missing body as `null`.
     http.send("PUT", "/v1/guards?cluster=true", "null").await.ok();

@@ -261,7 +261,15 @@ async fn overrides_are_listed_in_order_across_pages_and_by_service() {
 async fn repeated_override_changes_nothing_and_another_reason_does() {
     let cluster = Cluster::start(1).await;
     let client = linearizable_client(&cluster);
-    let changed = async |spec: OverrideSpec| client.in_advance().set_override(spec, None).await.unwrap().value.changed;
+    let changed = async |spec: OverrideSpec| {
+        client
+            .in_advance()
+            .set_override(spec, None)
+            .await
+            .unwrap()
+            .value
+            .changed
+    };
     assert!(changed(disable("a")).await);
     let first = list(&client).await;
     assert!(!changed(disable("a")).await);

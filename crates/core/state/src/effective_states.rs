@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_model::{EffectiveState, FeatureLevel, GuardCause, Instance, Liveness, LogTime, Override, traffic::Scale};
+use quorate_model::{EffectiveState, GuardCause, Instance, Liveness, LogTime, Override, traffic::Scale};
 
 use crate::{Guard, Service, guards::ServiceGuards, overrides::ServiceOverrides};
 
@@ -48,10 +48,10 @@ impl EffectiveStates {
     }
 
     /// Decides which instances serve `service`. Without overrides, that needs no scan while a local instance is live.
-    /// Suspect instances are the last resort: they serve only while fewer than `minimum` instances are live, or none.
-    pub(crate) fn with_failover(mut self, service: &Service, minimum: usize, level: FeatureLevel) -> Self {
+    /// Demoted copies, and guarded instances as the last resort, serve only while fewer than `minimum` instances are live, or none.
+    pub(crate) fn with_failover(mut self, service: &Service, minimum: usize, is_last_resort: bool) -> Self {
         self.tier = service.has_standby().then(|| self.best_tier(service));
-        let is_guarded = level >= FeatureLevel::LAST_RESORT && !self.guards.is_empty();
+        let is_guarded = is_last_resort && !self.guards.is_empty();
         if (is_guarded || service.has_demoted()) && self.has_live(service, minimum.max(1)) {
             self.omits_demoted = service.has_demoted();
             self.omits_guarded = is_guarded;

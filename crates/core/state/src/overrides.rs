@@ -6,7 +6,7 @@ use imbl::{OrdMap, OrdSet};
 use quorate_model::{
     AnyOverrideTarget::{self, InstanceOrZone},
     EffectiveState, Instance, InstanceId, LogTime, NamespaceName, Override, OverrideKind, OverrideTarget,
-    ReadableServices, ServiceKey, ServiceName, Version, VersionEffect, ZoneName,
+    ReadableServices, ServiceKey, ServiceName, Version, VersionEffect, WatchScope, ZoneName,
 };
 
 /// All overrides.
@@ -87,6 +87,18 @@ impl Overrides {
             let target = removed.spec.target().clone();
             self.expiries.remove(&(expires_at, target));
         }
+    }
+
+    /// The namespace of each scope with readable overrides, in order.
+    pub(crate) fn namespaces<'a>(&'a self, readable: &ReadableServices) -> impl Iterator<Item = &'a NamespaceName> {
+        let is_readable = |scope: &&Scope| {
+            let namespace = scope.namespace.clone();
+            match scope.service.clone() {
+                Some(service) => readable.contains(&ServiceKey { namespace, service }),
+                None => readable.touches(&WatchScope::Namespace(namespace)),
+            }
+        };
+        self.scopes.keys().filter(is_readable).map(|scope| &scope.namespace)
     }
 
     /// When the next override expires.

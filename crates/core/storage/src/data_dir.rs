@@ -10,7 +10,7 @@
 //! sled/        the raft log of the engine sled
 //! segments/    the raft log of the engine segments
 //! long/        the records of the raft log that are too long for its engine
-//! snapshots/   snapshots of the state machine, `timeline/` with the events, and `xds-*` with the xDS clients
+//! snapshots/   snapshots of the state machine, and `timeline/` with the events
 //! ballast      reserved space, released when the disk is full
 //! REMOVED      marks that the member was removed from its cluster: no node starts from the directory again
 //! former/      the data of a removed member, after its node has joined again

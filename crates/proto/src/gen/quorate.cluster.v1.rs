@@ -2583,7 +2583,7 @@ pub mod operator_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Waits until the state of a service that this member has now has propagated, as a write with `propagate` does.
+        /// Waits until all earlier changes of a service have propagated, as a write with `propagate` does.
         pub async fn await_propagation(
             &mut self,
             request: impl tonic::IntoRequest<super::AwaitPropagationRequest>,
@@ -2791,7 +2791,7 @@ pub mod operator_server {
             tonic::Response<super::SetHostAvailabilityResponse>,
             tonic::Status,
         >;
-        /// Waits until the state of a service that this member has now has propagated, as a write with `propagate` does.
+        /// Waits until all earlier changes of a service have propagated, as a write with `propagate` does.
         async fn await_propagation(
             &self,
             request: tonic::Request<super::AwaitPropagationRequest>,

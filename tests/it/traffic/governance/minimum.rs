@@ -141,7 +141,11 @@ async fn before_the_upgrade_is_finished_force_is_an_ordinary_write_and_a_minimum
     assert_ne!(refused.code(), Some(0), "{refused:#?}");
     refused.assert_stderr_line(&["upgrade finish"]);
     run_ok(&cluster, "disable web --id=2 --force").await;
-    run_ok(&cluster, "override set web --id=3 --disable --reason=test --force --in-advance").await;
+    run_ok(
+        &cluster,
+        "override set web --id=3 --disable --reason=test --force --in-advance",
+    )
+    .await;
 
     // The released version can still apply these entries.
     restart(release.environment()).await;

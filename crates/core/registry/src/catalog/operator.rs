@@ -63,11 +63,11 @@ impl CallerRegistry {
         Err(Error::NoMatch { problem })
     }
 
-    /// The header of the current state of this member, for a barrier of a service without a write.
+    /// The header of the current state, for a barrier of a service without a write.
     pub async fn current_header(&self, service: ServiceKey, time_left: Duration) -> Result<Header, Error> {
         let permission = Permission::Service(ServiceAction::Operate, service);
         Ok(self
-            .read(permission, Consistency::Stale, time_left, |_, _| ())
+            .read(permission, Consistency::Linearizable, time_left, |_, _| ())
             .await?
             .header)
     }

@@ -186,7 +186,7 @@ impl ReadableCatalog {
         let service = self.state.service(&key.service_key())?;
         let instance = Arc::clone(service.get(&key.id)?);
         let compute = || self.state.effective_states(service.key());
-        let standing = if service.has_standby() || service.has_demoted() {
+        let standing = if service.has_standby() || service.has_demoted() || self.state.raised_guard_count() > 0 {
             let mut failovers = self.failovers.lock().unwrap_or_else(PoisonError::into_inner);
             let states = failovers.entry(service.key().clone()).or_insert_with(compute);
             states.effective_state(&instance)

@@ -50,11 +50,18 @@ impl CallerRegistry {
                 namespace: page.after.clone().unwrap_or_else(NamespaceName::lowest),
                 service: ServiceName::lowest(),
             };
-            let mut services = listed_from(state, first)
+            let overridden = state.namespaces_with_overrides(&readable);
+            let mut overridden = overridden
+                .range::<&NamespaceName, _>(&first.namespace..)
+                .copied()
+                .peekable();
+            let mut services = listed_from(state, first.clone())
                 .filter(|key| readable.contains(key))
                 .peekable();
             let namespaces = std::iter::from_fn(|| {
-                let name = services.peek()?.namespace.clone();
+                let of_service = services.peek().map(|key| &key.namespace);
+                let name = of_service.into_iter().chain(overridden.peek().copied()).min()?.clone();
+                overridden.next_if(|next| **next == name);
                 let mut counts = NamespaceCounts::default();
                 while let Some(key) = services.next_if(|key| key.namespace == name) {
                     counts.services += 1;

@@ -6,7 +6,8 @@ use std::{
 };
 
 use quorate_model::{
-    Availability, EffectiveState, FeatureLevel, Health, Instance, InstanceKey, LeaseId, ServiceKey, ServiceName,
+    Availability, EffectiveState, FeatureLevel, Health, Instance, InstanceKey, LeaseId, NamespaceName, ServiceKey,
+    ServiceName,
     keys::{Key, KeyEntry, KeyPattern, limits::SMALL_LOCK_LEN_MAX},
     limits::{EVENTS_PER_ENTRY_MAX, LARGE_INSTANCE_LEN_MAX},
     traffic::{CONSUL_KEY, HEALTH_KEY, WEIGHTS_KEY},
@@ -52,6 +53,9 @@ const TAKE_OUT_LEN_MAX: usize = 8 << 10;
 
 /// The lapsed leases that one write can displace. Each of them makes it judge all its instances again.
 const DISPLACED_MAX: usize = 256;
+
+/// The lapsed instances that are examined for one of a quota. Those of a single namespace are adjacent.
+const SEARCHED_MAX: usize = 2_000;
 
 pub(super) fn set(state: &mut State, pattern: &KeyPattern, limits: QuotaLimits) -> Applied {
     Ok((Outcome::QuotaSet(state.set_quota(pattern, limits)?), Vec::new()))
@@ -141,12 +145,13 @@ fn lapsed_lease(state: &State, rejection: &Rejection, service: &ServiceKey) -> O
         part_matches(namespaces, key.namespace.as_str()) && part_matches(names, key.service.as_str())
     };
     let first = ServiceKey {
-        namespace: service.namespace.clone(),
+        namespace: namespaces.0.parse().unwrap_or_else(|_| NamespaceName::lowest()),
         service: names.0.parse().unwrap_or_else(|_| ServiceName::lowest()),
     };
-    let key = [service.clone(), first]
-        .into_iter()
-        .find_map(|from| state.first_lapsed_from(from).filter(is_in_quota))?;
+    let of_service = state.lapsed_from(service.clone()).take(1);
+    let key = of_service
+        .chain(state.lapsed_from(first).take(SEARCHED_MAX))
+        .find(is_in_quota)?;
     state.instance(key)?.lease()
 }
 

@@ -420,10 +420,13 @@ impl State {
         self.end_lease(id)
     }
 
-    /// The first lapsed instance from a service on, apart from copies.
-    pub(crate) fn first_lapsed_from(&self, ServiceKey { namespace, service }: ServiceKey) -> Option<&InstanceKey> {
+    /// The lapsed instances from this service on, in order.
+    pub(crate) fn lapsed_from(
+        &self,
+        ServiceKey { namespace, service }: ServiceKey,
+    ) -> impl Iterator<Item = &InstanceKey> {
         let id = InstanceId::lowest();
-        self.lapsed.range(InstanceKey { namespace, service, id }..).next()
+        self.lapsed.range(InstanceKey { namespace, service, id }..)
     }
 
     /// Sets a later expiry for a lapsed lease.

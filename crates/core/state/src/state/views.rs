@@ -14,6 +14,7 @@ use crate::{
     format::object_hash,
     guards::{scopes_of, scopes_of_service},
     leases::OutcomeKey,
+    traffic::NODES,
 };
 
 impl State {
@@ -346,12 +347,19 @@ impl State {
         self.overrides.iter_in(namespace, service, after, readable)
     }
 
+    /// The namespaces that have readable overrides.
+    pub fn namespaces_with_overrides(&self, readable: &ReadableServices) -> BTreeSet<&NamespaceName> {
+        self.overrides.namespaces(readable).collect()
+    }
+
     /// The effective states of the instances of a service. This may scan a service with standby copies, so call it once
     /// for all its instances.
     pub fn effective_states(&self, service: &ServiceKey) -> EffectiveStates {
         let states = self.effective_states_without_failover(service);
+        // The records of nodes do not replace each other.
+        let is_last_resort = self.feature_level >= FeatureLevel::LAST_RESORT && *service != *NODES;
         match self.has_failovers().then(|| self.catalog.service(service)).flatten() {
-            Some(found) => states.with_failover(found, self.live_minimum(service), self.feature_level),
+            Some(found) => states.with_failover(found, self.live_minimum(service), is_last_resort),
             None => states,
         }
     }

@@ -95,11 +95,11 @@ fn quota_needs_level_4() {
 
 #[test]
 fn lapsed_instance_of_the_quota_gives_way_to_a_new_one() {
-    for command in [plain("new"), atomic(vec![plain("new")])] {
+    for (pattern, command) in [("default/*", plain("new")), ("d*/w*", atomic(vec![plain("new")]))] {
         let mut node = Node::at_level(FeatureLevel::LAST_RESORT);
         let dead = lease(&mut node, &register_with_ttl("dead", 5_000)).get();
         accept(&mut node, &register_with_ttl("live", 5_000));
-        accept(&mut node, &quota("default/*", [Some(2), None, None]));
+        accept(&mut node, &quota(pattern, [Some(2), None, None]));
         refuse(&mut node, &command, "allows 2 instances");
         accept(&mut node, &lapse(&[(dead, dead)]));
         refuse(&mut node, &atomic(vec![plain("a"), plain("b")]), "allows 2 instances");
