@@ -40,7 +40,7 @@ async fn standby_copy_is_shown_selected_by_origin_and_skipped_by_a_host_drain() 
 
     let drain = format!("drain --address={host}");
     let only_copies = run(&cluster, &drain).await.exited_with(3);
-    assert!(only_copies.stderr.contains("no local instance"), "{only_copies:?}");
+    assert!(only_copies.stderr.contains("apart from copies"), "{only_copies:?}");
     let register = format!("register web --id=local-a --address={host} --port=81");
     run(&cluster, &register).await.exited_with(0);
 

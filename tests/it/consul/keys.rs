@@ -302,7 +302,11 @@ async fn keys_and_sessions_need_a_finished_upgrade() {
     for (method, path, _) in paths {
         let (argument, body) = (
             if path.ends_with('/') { id } else { "" },
-            if path == "/v1/txn" { "[]" } else { "" },
+            match path {
+                "/v1/txn" => "[]",
+                "/v1/session/create" => r#"{"TTL": "1h"}"#,
+                _ => "",
+            },
         );
         let reply = api.send(method.as_str(), &format!("{path}{argument}"), body).await;
         let text = String::from_utf8_lossy(&reply.body);

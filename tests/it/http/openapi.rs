@@ -6,10 +6,8 @@ use serde_json::Value;
 use super::client::HttpApi;
 
 /// Fields that a route sets itself, or whose own fields are its parameters.
-const IMPLIED: [(&str, &str); 14] = [
-    ("/watch", "mirrorId"),
-    ("/watch", "formerMirrorId"),
-    ("/watch", "mirrorExports"),
+const IMPLIED: [(&str, &str); 12] = [
+    ("/watch", "mirror"),
     ("/watch", "subscriptionId"),
     ("/watch", "filter"),
     ("/pick", "among"),

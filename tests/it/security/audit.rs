@@ -126,7 +126,7 @@ async fn forced_changes_are_marked() {
         "drain web --id=i0",
         "disable web --id=i0",
         "override set web --id=i0 --disable --reason=test",
-        "override set web --version=1.0 --disable --reason=test",
+        "override set web --version=1.0 --disable --reason=test --in-advance",
     ] {
         let arguments: Vec<&str> = line.split(' ').chain(["--force"]).collect();
         audited.cluster.run_ok(&arguments).await;
@@ -167,6 +167,7 @@ async fn texts_of_users_add_no_objects_or_words_to_targets() {
             "--version=1,default/db/a",
             "--disable",
             "--reason=a,b",
+            "--in-advance",
         ])
         .await;
     let grant = pb::GrantLeaseRequest {

@@ -19,6 +19,8 @@ struct Registration {
     holder: Holder,
     content: Content,
     availability: Availability,
+    /// Another owner has taken the id over, which enables the instance from feature level 5 on. Records have no level.
+    may_be_enabled: bool,
     created: RevisionRange,
     generation: RevisionRange,
 }
@@ -62,6 +64,25 @@ impl ModelState {
     /// Returns the state after an event at one of these revisions; none if the event is not possible. An event that may
     /// have taken effect does so here.
     pub(super) fn after(&self, event: &ModelEvent, revisions: RevisionRange) -> Option<Self> {
+        let Some(uncertain) = self.registration.filter(|it| it.may_be_enabled) else {
+            return self.after_certain(event, revisions);
+        };
+        let [kept, enabled] = [uncertain.availability, Availability::Enabled].map(|availability| {
+            let registration = Some(Registration {
+                availability,
+                may_be_enabled: false,
+                ..uncertain
+            });
+            Self { registration, ..*self }.after_certain(event, revisions)
+        });
+        let mut after = kept.or(enabled)?;
+        if let (Some(registration), Some(other)) = (&mut after.registration, enabled.and_then(|it| it.registration)) {
+            registration.may_be_enabled |= registration.availability != other.availability;
+        }
+        Some(after)
+    }
+
+    fn after_certain(&self, event: &ModelEvent, revisions: RevisionRange) -> Option<Self> {
         match event {
             ModelEvent::Written(op, result) => self.written(*op, *result, revisions),
             ModelEvent::Refused(op, refusal) => self.rejected(*op, *refusal, revisions),
@@ -173,6 +194,7 @@ impl ModelState {
                 holder: arguments.holder,
                 content,
                 availability: Availability::Enabled,
+                may_be_enabled: false,
                 created: now,
                 generation: now,
             });
@@ -200,6 +222,7 @@ impl ModelState {
             holder: arguments.holder,
             content,
             generation,
+            may_be_enabled: is_foreign && registration.availability != Availability::Enabled,
             ..registration
         });
         Some((

@@ -379,11 +379,11 @@ fn writes_accept_wait_options() {
         "override clear web --id a --disable",
     ] {
         assert_eq!(wait(line), None);
-        assert_eq!(wait(&format!("{line} --wait")), Some(10_000));
+        assert_eq!(wait(&format!("{line} --wait")), Some(80_000));
         assert_eq!(wait(&format!("{line} --wait --wait-timeout 2m")), Some(120_000));
         for bad in [
             "--wait-timeout 2m",
-            "--wait --wait-timeout 301s",
+            "--wait --wait-timeout 601s",
             "--wait --wait-timeout 0s",
         ] {
             let line = format!("quorate {line} {bad}");

@@ -42,28 +42,37 @@ async fn namespaces(context: &Context, is_all: bool) -> Result<Vec<Context>, Fai
 }
 
 async fn set(context: &Context, args: &OverrideSetArgs) -> Result<(), Failure> {
-    let mut contexts = namespaces(context, args.all_namespaces).await?;
+    let contexts = namespaces(context, args.all_namespaces).await?;
+    let mut changed = Vec::new();
     if args.all_namespaces && args.wait.propagate().is_some() {
         // A wait fails while the zone has traffic in another namespace, so all overrides are set before.
         let writes = contexts.iter().map(|it| write_override(it, args, it.client.clone()));
         let results = join_all(writes).await;
-        let mut results = results.into_iter();
-        contexts.retain(|_| !matches!(results.next(), Some(Err(Failure::NotFound(_)))));
+        changed.extend(results.iter().map(|it| it.as_ref().is_ok_and(|set| set.value.changed)));
     }
     let writes = contexts
         .iter()
         .map(|it| write_override(it, args, it.client_with_propagation(&args.wait)));
-    let mut results = join_all(writes).await;
-    results.retain(|result| !args.all_namespaces || !matches!(result, Err(Failure::NotFound(_))));
-    if results.is_empty() {
-        return Err(Failure::NotFound(
-            "no namespace has an instance in this zone: check the spelling".to_owned(),
-        ));
+    let mut outcomes = Vec::new();
+    for (index, (context, result)) in contexts.iter().zip(join_all(writes).await).enumerate() {
+        match result {
+            Ok(mut response) => {
+                response.value.changed |= changed.get(index) == Some(&true);
+                if args.all_namespaces {
+                    output::print_message(format_args!("in the namespace {}:", context.namespace));
+                }
+                context.print(&OverrideSetView::from(&response))?;
+                outcomes.push(require_propagated(response.value.propagation.as_ref()));
+            }
+            Err(Failure::NotFound(_)) if args.all_namespaces => {}
+            Err(failure) => outcomes.push(Err(failure)),
+        }
     }
-    for response in results.iter().flatten() {
-        context.print(&OverrideSetView::from(response))?;
+    if outcomes.is_empty() {
+        let message = "no namespace has an instance in this zone: check the spelling";
+        return Err(Failure::NotFound(message.to_owned()));
     }
-    (results.into_iter()).try_for_each(|result| require_propagated(result?.value.propagation.as_ref()))
+    outcomes.into_iter().collect()
 }
 
 async fn write_override(

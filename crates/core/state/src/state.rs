@@ -11,6 +11,7 @@ mod objects;
 mod observed;
 mod queries;
 mod quotas;
+mod recorded_uses;
 mod recoveries;
 mod restore;
 mod retained_drains;

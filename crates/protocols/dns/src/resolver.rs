@@ -1,6 +1,7 @@
 //! Answers questions with the services of the registry.
 
 mod forwarding;
+mod lookups;
 
 use std::{
     collections::BTreeSet,
@@ -19,10 +20,11 @@ use quorate_gateway::{
     ResponseCache,
 };
 use quorate_model::{Address, Consistency, NamespaceName, Permission, Revision, ServiceAction, ServiceKey};
-use quorate_registry::{Cache, CallerKey, CallerRegistry, ReadableCatalog, domain_name::Selection};
+use quorate_registry::{CallerKey, CallerRegistry, ReadableCatalog, domain_name::Selection};
 use rand::{Rng as _, SeedableRng as _, rngs::SmallRng};
 use tokio::{sync::OwnedMutexGuard, time::Instant};
 
+use self::lookups::{count_lookups, record_cached, services_of};
 use super::{
     Parts, TimesToLive,
     directory::{Directory, NodeName},
@@ -400,12 +402,8 @@ impl Resolver {
         reader.needs_instances = reader.needs_ports || asks_for_hosts(question.kind);
         let endpoints = reader.read(question.domain, &question.subject);
         // A prepared query has its own TTL.
-        for (service, ttl) in question
-            .services
-            .iter()
-            .filter_map(|service| Some((service, reader.ttl?)))
-        {
-            registry.record_cached(service, Cache::dns(ttl));
+        if let Some(ttl) = reader.ttl {
+            record_cached(registry, &question.services, ttl);
         }
         if reader.is_complete() {
             drop(turn);
@@ -637,26 +635,10 @@ impl Resolver {
     }
 }
 
-/// The service that a permission is about, in each letter case in which it exists.
-fn services_of(catalog: &ReadableCatalog, permission: &Permission) -> Vec<ServiceKey> {
-    let Permission::Service(_, key) = permission else {
-        return Vec::new();
-    };
-    let others = catalog.services_in_any_case(&key.namespace, &key.service);
-    others.filter(|other| *other != key).chain([key]).cloned().collect()
-}
-
 /// Whether the name of a prepared query ends with these labels (RFC 8020).
 fn is_above_query(catalog: &ReadableCatalog, labels: &str) -> bool {
     let (mut queries, end) = (catalog.all_queries().after(None), format!(".{labels}"));
     queries.any(|query| query.definition.name.as_str().ends_with(&end))
-}
-
-fn count_lookups(registry: &CallerRegistry, services: &[ServiceKey], ttl: u32) {
-    for service in services {
-        registry.count_lookup(service, None);
-        registry.record_cached(service, Cache::dns(ttl));
-    }
 }
 
 async fn readable_catalog(call: &Call) -> Result<ReadableCatalog, Error> {

@@ -115,7 +115,7 @@ mod tests {
             (None, 10, 110),
             (Some(20), 20, 20),
             (Some(105), 30, 105),
-            (Some(u64::MAX), 30, 330),
+            (Some(u64::MAX), 30, 630),
         ] {
             let deadline = deadline(requested);
             let all = deadline.allow_propagation(Duration::from_secs(100));

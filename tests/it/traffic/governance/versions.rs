@@ -95,8 +95,16 @@ async fn withdrawn_version_leaves_every_api_and_later_instances_never_enter() {
 async fn weight_of_an_instance_wins_over_that_of_its_version_and_disabling_wins_over_both() {
     let cluster = Cluster::start(1).await;
     let api = HttpApi::of(cluster.member(1));
-    run_ok(&cluster, "override set web --version=2.0 --weight=5 --reason=canary").await;
-    run_ok(&cluster, "override set web --id=3 --weight=50 --reason=larger").await;
+    run_ok(
+        &cluster,
+        "override set web --version=2.0 --weight=5 --reason=canary --in-advance",
+    )
+    .await;
+    run_ok(
+        &cluster,
+        "override set web --id=3 --weight=50 --reason=larger --in-advance",
+    )
+    .await;
     for (number, version) in [(1, "1.0"), (2, "2.0"), (3, "2.0")] {
         register(&api, "web", number, json!({"version": version})).await;
     }

@@ -437,8 +437,8 @@ async fn unreachable_and_lagging_members_are_listed() {
     assert_eq!(
         problems,
         [
-            "the query failed: no response in time",
-            "the query failed: connection refused",
+            "the query failed: no response in time; its clients may need another 6 s to notice that and reconnect",
+            "the query failed: connection refused; its clients may need another 6 s to notice that and reconnect",
             "the member has not applied revision 42"
         ]
     );
@@ -558,7 +558,7 @@ async fn result_is_returned_before_the_deadline_of_the_request() {
     let peers = FakePeers::new(3);
     peers.react(2, Reaction::Hangs);
     peers.sessions(1).watch(1);
-    for (ms, before_ms) in [(1_000, 901), (20_000, 19_501), (100, 91)] {
+    for (ms, before_ms) in [(1_000, 901), (10_000, 9_501), (100, 91)] {
         let (propagation, elapsed) = peers.wait(LONG, Duration::from_millis(ms)).await;
         assert_eq!(laggards_of(&propagation), [(1, 1), (2, 0)]);
         assert!(elapsed <= Duration::from_millis(before_ms), "{elapsed:?} of {ms} ms");

@@ -132,8 +132,12 @@ fn check_lease_changes(before: &State, after: &State) {
     assert_eq!(found, expected);
 }
 
-/// A registration never makes an instance available again. A guard of an operator is only dropped by an operator or by
-/// time.
+fn is_same_host(one: &Instance, other: &Instance) -> bool {
+    one.spec().holder().owner == other.spec().holder().owner && one.spec().endpoints() == other.spec().endpoints()
+}
+
+/// A registration of the same host never makes an instance available again. A guard of an operator is only dropped by an
+/// operator or by time.
 fn check_events(before: &State, command: &Command, outcome: &Outcome, events: &[Event]) {
     assert!(events.len() <= limits::EVENTS_PER_ENTRY_MAX);
     let registers = matches!(outcome, Outcome::Mutated(MutationOutcome::Registered { .. }));
@@ -142,7 +146,7 @@ fn check_events(before: &State, command: &Command, outcome: &Outcome, events: &[
             Event::Put {
                 instance,
                 previous: Some(previous),
-            } if registers => assert_eq!(
+            } if registers && is_same_host(instance, previous) => assert_eq!(
                 (instance.availability(), instance.drains_until()),
                 (previous.availability(), previous.drains_until())
             ),

@@ -121,7 +121,7 @@ fn errors_name_the_invalid_field_of_an_override() {
         ("reason", |message| message.reason = "x".repeat(257)),
         ("expires_after_ms", |message| message.expires_after_ms = 31_536_000_001),
         ("propagate.timeout_ms", |message| {
-            message.propagate = Some(pb::Propagate { timeout_ms: 300_001 });
+            message.propagate = Some(pb::Propagate { timeout_ms: 600_001 });
         }),
     ];
     for (field, corrupt) in cases {
