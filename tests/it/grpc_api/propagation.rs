@@ -46,7 +46,7 @@ async fn member_that_has_not_applied_a_write_is_reported_until_it_has() {
         &["enable", "web", "--id=a", "-o=json"],
     ] {
         let finished = run_through(others.iter().copied(), line, BRIEF).await.exited_with(4);
-        finished.assert_stderr_line(&["succeeded", "1 member"]);
+        finished.assert_stderr_line(&["succeeded", "may still use the previous state"]);
     }
     let finished = run_through(others.iter().copied(), &["disable", "web", "--id=a", "-o=json"], BRIEF).await;
     assert_eq!(laggards(&finished.exited_with(4)), [silent.number()]);

@@ -170,7 +170,7 @@ async fn drain_names_the_stopped_one_of_two_mirrors_to_consuls_with_equal_histor
     stop(mirror).await;
     let drain = ["drain", "web", "--id=1", "--wait", "--wait-timeout=5s"];
     let output = cluster.run(&drain).await.exited_with(4).stdout;
-    assert!(output.contains("is stopped or disconnected"), "{output}");
+    assert!(output.contains("s to resume"), "{output}");
 }
 
 #[tokio::test]
