@@ -79,7 +79,11 @@ impl<'a> Export<'a> {
             Ok(prefix) => client.watch_prefix(prefix, Filter::default()),
             Err(_) => client.watch_namespace(Filter::default()),
         };
-        let watch = if args.is_single_pass() { watch } else { watch.for_mirror() };
+        let watch = if args.is_single_pass() {
+            watch
+        } else {
+            watch.for_mirror()
+        };
         let owner = Some(args.cluster_name.owner());
         let keeps = move |instance: &ResolvedInstance| {
             instance.spec().holder().owner != owner

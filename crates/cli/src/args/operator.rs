@@ -39,6 +39,7 @@ pub(crate) enum OverrideVerb {
 /// See [`OverrideVerb::Set`].
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("kind").required(true))]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct OverrideSetArgs {
     /// The service. With `--zone-out` it is optional; without it, the override applies to all services of the
     /// namespace.
@@ -81,6 +82,7 @@ pub(crate) struct OverrideSetArgs {
 /// See [`OverrideVerb::Clear`].
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("kind").required(true))]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct OverrideClearArgs {
     /// The service. With `--zone-out` it is optional: omit it if it was omitted when the override was set.
     #[arg(required_unless_present = "zone_out")]

@@ -29,7 +29,6 @@ pub(crate) struct XdsClientsView {
 /// An xDS stream.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[expect(clippy::struct_excessive_bools, reason = "they are the fields of the JSON output")]
 struct ClientView {
     member_id: u64,
     node_id: String,

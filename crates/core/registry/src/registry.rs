@@ -215,10 +215,14 @@ impl Registry {
             lessor,
             addresses: AddressIndex::default(),
         });
-        let registry = Self { shared };
-        registry.start_access_policy();
-        registry.start_recording_client_bound();
-        registry
+        Self { shared }.with_own_tasks()
+    }
+
+    /// Starts the tasks that need the whole registry.
+    fn with_own_tasks(self) -> Self {
+        self.start_access_policy();
+        self.start_recording_client_bound();
+        self
     }
 
     /// Whether this member is ready: a quorum confirms its leader, and it has caught up.

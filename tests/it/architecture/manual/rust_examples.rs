@@ -100,11 +100,12 @@ async fn readme(cluster: &Client) -> Outcome {
     let found = client.resolve(&"web".parse()?, Filter::default()).await?;
     println!("{} instances", found.value.instances.len());
     // Only compiled: the handler would apply to all tests of this process.
-    let _serving = async {
+    let serving = async {
         // Serve requests until SIGTERM.
         signal(SignalKind::terminate())?.recv().await;
         Outcome::Ok(())
     };
+    drop(serving);
     registration.close().await?;
     assert_eq!(found.value.instances.len(), 1);
     Ok(())

@@ -248,6 +248,7 @@ impl From<&Command> for CommandV1 {
 impl TryFrom<CommandV1> for Command {
     type Error = InvalidValue;
 
+    #[expect(clippy::too_many_lines, reason = "one arm for each command")]
     fn try_from(command: CommandV1) -> Result<Self, InvalidValue> {
         let mutate = |mutation: MutationV1| mutation.try_into().map(Self::Mutate);
         Ok(match command {

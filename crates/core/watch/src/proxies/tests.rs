@@ -129,7 +129,7 @@ fn silent_client_lags_until_its_bound_is_over() {
     let silent = hub.open("*/*");
     silent.await_for(bound);
     drop(silent);
-    hub.pass(bound - RECONNECT_TIME);
+    hub.pass(bound.saturating_sub(RECONNECT_TIME));
     assert_eq!(hub.status(5).lagging[0].remaining, Some(RECONNECT_TIME));
     hub.pass(2 * RECONNECT_TIME);
     assert_eq!(hub.status(5).lagging, []);
