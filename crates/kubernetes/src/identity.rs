@@ -6,11 +6,10 @@ use quorate_client::{
     Client, ClusterResponse, Error,
     keys::Keys,
     model::{
-        ClusterId, NamespaceName, SessionId,
+        ClusterId, NamespaceName,
         keys::{KeyName, Requires, Value},
     },
 };
-use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
     api::Api,

@@ -2,7 +2,7 @@
 
 use std::{rc::Rc, time::Duration};
 
-use futures::{FutureExt as _, StreamExt as _, future::join_all, stream::FuturesUnordered};
+use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
 use quorate_client::{
     Builder, Client, Error,
     model::{InstanceSearch, NamespaceName},

@@ -209,23 +209,19 @@ class WithoutMembers(SyncTest):
         self.wait_for(lambda: catalog.resolve("web"), [])
         self.assertEqual(workloads.addresses("db"), addresses)
 
-    def test_wait_names_a_stopped_export_until_it_returns_or_is_purged(self) -> None:
+    def test_wait_names_a_stopped_export_until_its_bound(self) -> None:
         sync, workloads, catalog = self.sync, self.workloads, self.catalog
-        for service in ("db", "cache"):
-            catalog.register(service, "first", "192.0.2.1")
+        catalog.register("db", "first", "192.0.2.1")
         sync.install()
         self.wait_for(lambda: workloads.addresses("db"), ["192.0.2.1"])
         process = sync.pod.process
         drain = f"quorate drain --id first --namespace={self.shop} --wait"
         sync.shell("kubectl scale deployment/quorate-sync --replicas=0")
         process.wait(timeout=60)
-        self.assertIn("export is stopped", sync.shell(f"{drain} db --wait-timeout=5s && exit 1; test $? = 4"))
-        sync.shell(f"{drain} cache --wait-timeout=1m")
+        self.assertIn("s to resume", sync.shell(f"{drain} db --wait-timeout=5s && exit 1; test $? = 4"))
+        self.assertIn("no longer waited for", sync.shell(f"{drain} db"))
         sync.shell("kubectl scale deployment/quorate-sync --replicas=1")
-        sync.shell(f"{drain} db --wait-timeout=1m")
-        self.assertEqual(workloads.addresses("db"), [])
-        sync.purge()
-        sync.shell(f"{drain} db --wait-timeout=1m")
+        self.wait_for(lambda: workloads.addresses("db"), [])
 
     def test_outdated_export_fails_only_its_own_wait_until_it_is_written(self) -> None:
         sync, workloads, catalog = self.sync, self.workloads, self.catalog
