@@ -305,7 +305,7 @@ async fn single_token_reaches_the_same_limits_before_and_after_an_upgrade() {
 async fn sessions_from_before_an_upgrade_do_not_lower_the_limit_of_their_token() {
     let Some(release) = Release::two() else { return };
     let site = Site::start(release.environment(), "").await;
-    let endless = |_: usize| stored::session(json!({}));
+    let endless = |_: usize| stored::session(json!({"Checks": []}));
     site.consul().await.call_all(0..9_000, endless).await;
     site.upgrade().await;
     site.consul().await.call_all(9_000..10_000, endless).await;

@@ -28,7 +28,7 @@ pub(super) fn disable(service: &str) -> Request {
     let target = json!({"namespace": "default", "service": service, "disable": {"id": "1"}});
     (
         "PUT /v1/overrides".to_owned(),
-        json!({"target": target, "reason": "test"}),
+        json!({"target": target, "reason": "test", "inAdvance": true}),
     )
 }
 
@@ -91,8 +91,16 @@ pub(super) async fn exhaust_released_limits(site: &Site) {
     let depth = |number: usize| history_depth(&format!("a/depth/{number}/"));
     fill(site, site.native().await, 50, "prefixes with a depth", depth).await;
     let kinds: [fn(&str) -> Request; 3] = [disable, settings, guard];
+    let is_release = site.cluster.member(1).environment().binary.is_some();
     for (request, limit) in kinds.into_iter().zip(["overrides", "custom settings", "guards"]) {
-        let numbered = |number: usize| request(&format!("a-{number}"));
+        let numbered = |number: usize| {
+            let (line, mut body) = request(&format!("a-{number}"));
+            // Releases refuse the field, and do not need it.
+            if is_release && let Some(fields) = body.as_object_mut() {
+                fields.remove("inAdvance");
+            }
+            (line, body)
+        };
         fill(site, site.native().await, 10_000, limit, numbered).await;
     }
 }

@@ -11,8 +11,8 @@ pub const WATCHER: Duration = Duration::from_secs(15);
 /// Spring's load balancer caches a read of the Consul API for 35 s.
 pub const CONSUL: Duration = Duration::from_secs(40);
 
-/// The copies of a mirror are suspect after 15 s, and lose their traffic 30 s later.
-pub const MIRROR: Duration = Duration::from_secs(45);
+/// The copies of a mirror lapse within 20 s, by their TTL of 15 s, and lose their traffic 30 s later.
+pub const MIRROR: Duration = Duration::from_secs(50);
 
 /// A client of Eureka fetches every 30 s, and Spring's load balancer caches that for 35 s.
 pub const EUREKA: Duration = Duration::from_secs(70);

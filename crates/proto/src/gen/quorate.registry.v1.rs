@@ -4230,7 +4230,7 @@ pub mod watch_request {
         #[prost(bool, tag = "8")]
         pub loads: bool,
         /// Set by a client that copies the instances to another registry. Its copies outlast the subscription, so `Propagate`
-        /// waits for it until 45 seconds after any end.
+        /// waits for it until 50 seconds after any end.
         #[prost(bool, tag = "9")]
         pub mirror: bool,
         /// The services to watch.

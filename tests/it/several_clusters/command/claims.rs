@@ -58,9 +58,7 @@ async fn spare_replaces_a_paused_or_stopped_process_and_drains_still_wait() {
     assert_eq!(metric(two, "writes_total").await, 0);
 
     first.signal(Signal::TERM);
-    source
-        .run_ok(&["drain", "web", "--id=1", "--wait", "--wait-timeout=25s"])
-        .await;
+    source.run_ok(&["drain", "web", "--id=1", "--wait"]).await;
     assert_eq!(instances(&to).await, "");
     wait_for_metric(two, "spare", 0).await;
     stop(second).await;

@@ -106,9 +106,7 @@ async fn drain_waits_while_a_second_process_takes_over_in_consul() {
         ensure(first.log().contains("as a spare"), first.log())
     })
     .await;
-    cluster
-        .run_ok(&["drain", "web", "--id=1", "--wait", "--wait-timeout=25s"])
-        .await;
+    cluster.run_ok(&["drain", "web", "--id=1", "--wait"]).await;
     assert_eq!(target.get("/v1/health/service/web").await.ok(), json!([]));
 }
 
