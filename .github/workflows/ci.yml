@@ -21,7 +21,7 @@ jobs:
     timeout-minutes: 300
     container:
       # The scripts need Debian 12 and root. The version of Rust is fixed, because new lints are errors.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # Tests create network namespaces, mounts and loop devices, and leave orphans that a first process has to reap.
       options: --privileged --init
       volumes:
@@ -48,6 +48,12 @@ jobs:
       - run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           rustup component add clippy rustfmt
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba

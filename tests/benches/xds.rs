@@ -11,6 +11,7 @@ use quorate_proto::registry::{
     watches_client::WatchesClient,
 };
 use quorate_tests::{Cluster, id, parts, registration, report_figure, resident, service};
+use quorate_xds::message;
 use tokio::{
     sync::mpsc::{self, UnboundedReceiver, UnboundedSender},
     task::JoinSet,
@@ -160,10 +161,9 @@ impl Clients {
 
 async fn follow(channel: Channel, is_delta: bool, names: Vec<String>, arrived: UnboundedSender<Instant>) {
     let mut node = node("envoy", &[]);
-    node.extensions = vec![Extension {
+    node.extensions = vec![message!(Extension {
         name: "x".repeat(if is_delta { EXTENSIONS_LEN } else { 0 }),
-        ..Extension::default()
-    }];
+    })];
     let mut ads = Ads::new(channel, is_delta, node, None);
     ads.subscribe(ENDPOINTS, &names);
     while let Ok(update) = ads.try_next().await {

@@ -16,6 +16,7 @@ use envoy_types::pb::{
 };
 use prost::Message as _;
 use quorate_tests::{Cluster, Member, SETTLED_WITHIN, ensure, eventually};
+use quorate_xds::message;
 use serde_json::json;
 use tonic::Code;
 
@@ -93,11 +94,11 @@ async fn localities_have_equal_weights_and_priorities_without_gaps() {
         register(&api, "web", port, fields).await;
     }
     let mut preferring = node("a", &[("quorate.prefer_zone", Kind::BoolValue(true))]);
-    preferring.locality = Some(Locality {
+    preferring.locality = Some(message!(Locality {
         region: "eu".to_owned(),
         zone: "a".to_owned(),
         sub_zone: String::new(),
-    });
+    }));
     for (node, far) in [(node("a", &[]), 0), (preferring, 1)] {
         let mut ads = open(cluster.member(1), true, node).await;
         ads.subscribe(ENDPOINTS, &["web"]);
@@ -237,8 +238,11 @@ async fn wildcard_has_the_services_of_its_patterns_and_keeps_emptied_ones() {
     let api = HttpApi::of(cluster.member(1));
     let with_pattern = |pattern: String| {
         let kind = Some(Kind::StringValue(pattern));
-        let values = vec![Value { kind }];
-        node("a", &[("quorate.services", Kind::ListValue(ListValue { values }))])
+        let values = vec![message!(Value { kind })];
+        node(
+            "a",
+            &[("quorate.services", Kind::ListValue(message!(ListValue { values })))],
+        )
     };
     for (is_delta, prefix) in [(false, "a"), (true, "b")] {
         let [one, two] = [1, 2].map(|number| format!("{prefix}{number}"));

@@ -1,7 +1,5 @@
 """The client for asyncio. It runs the calls of the synchronous client in threads, and forwards cancellation to them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools
@@ -9,7 +7,7 @@ import os
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator, Iterable
 from concurrent.futures import Future, ThreadPoolExecutor
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, final
+from typing import Any, Concatenate, final
 
 from .cache import BaseCache, CachedInstances, ServiceCache
 from .cancellation import Scope
@@ -23,17 +21,6 @@ from .lock import Lock
 from .registration import Registration, handle_sigterm
 from .watch import BaseWatch
 
-T = TypeVar("T")
-R = TypeVar("R")
-S = TypeVar("S")
-A = TypeVar("A", bound="AsyncRegistration | AsyncLock")
-
-if TYPE_CHECKING:
-    # Only type checkers import this package: Python 3.9 has no `ParamSpec`.
-    from typing_extensions import Concatenate, ParamSpec
-
-    P = ParamSpec("P")
-
 
 @functools.cache
 def _pool(process: int) -> ThreadPoolExecutor:
@@ -45,7 +32,7 @@ def _pool(process: int) -> ThreadPoolExecutor:
     return ThreadPoolExecutor(IDLE_MAX, f"quorate {process}")
 
 
-class _Job(Generic[T]):
+class _Job[T]:
     """A blocking call in another thread. Cancelling a task that waits for the job does not affect the job."""
 
     def __init__(self, call: Callable[[], T], *, pooled: bool = False) -> None:
@@ -74,7 +61,7 @@ def _in_thread(call: Callable[[], object]) -> None:
     threading.Thread(target=call, name="quorate call", daemon=True).start()
 
 
-async def _cancellable(call: Callable[[], T], *, pooled: bool = False) -> T:
+async def _cancellable[T](call: Callable[[], T], *, pooled: bool = False) -> T:
     scope = Scope()
     try:
         return await _Job(lambda: scope.run(call), pooled=pooled).result()
@@ -83,7 +70,7 @@ async def _cancellable(call: Callable[[], T], *, pooled: bool = False) -> T:
         raise
 
 
-def _delegate(
+def _delegate[S, **P, T, R](
     method: Callable[Concatenate[S, P], T], adapt: Callable[[Callable[[], T]], R]
 ) -> Callable[Concatenate[Any, P], R]:
     """Returns a method with the parameters and the documentation of a synchronous method.
@@ -98,7 +85,7 @@ def _delegate(
     return delegated
 
 
-def _coroutine(
+def _coroutine[S, **P, T](
     method: Callable[Concatenate[S, P], T], *, pooled: bool = False
 ) -> Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]:
     """Returns a coroutine method with the parameters and the documentation of a synchronous method."""
@@ -152,7 +139,7 @@ class AsyncRegistration:
 
 
 @final
-class _Opening(Coroutine[Any, Any, A]):
+class _Opening[A: AsyncRegistration | AsyncLock](Coroutine[Any, Any, A]):
     """The result of `register` and `lock`, for `await`, `async with` and `asyncio.create_task`."""
 
     def __init__(self, coroutine: Coroutine[Any, Any, A]) -> None:
@@ -178,7 +165,7 @@ class _Opening(Coroutine[Any, Any, A]):
         return self._opened.__aexit__()
 
 
-async def _undoable(call: Callable[[], T], undo: Callable[[T], object], scope: Scope) -> T:
+async def _undoable[T](call: Callable[[], T], undo: Callable[[T], object], scope: Scope) -> T:
     """Runs a call, and undoes it if it succeeds although the task is cancelled."""
 
     def undo_result(future: Future[T]) -> None:
@@ -201,7 +188,7 @@ async def _register(register: Callable[[], Registration]) -> AsyncRegistration:
     return AsyncRegistration(await _undoable(register, Registration.close, Scope(interrupt=False)))
 
 
-class _AsyncWatch(AsyncIterator[T]):
+class _AsyncWatch[T](AsyncIterator[T]):
     """Runs each step of a watch in a thread."""
 
     def __init__(self, blocking: BaseWatch[T]) -> None:
@@ -329,10 +316,10 @@ class AsyncLock:
         """The same as `Lock.held`."""
         return not self._ended.is_set() and self._blocking.held
 
-    async def wait_lost(self, timeout: float | None = None) -> bool:
+    async def wait_lost(self, timeout: float | None = None) -> bool:  # noqa: ASYNC109 (as in `Lock`)
         """Does the same as `Lock.wait_lost`."""
         if self.held:
-            with contextlib.suppress(asyncio.TimeoutError):
+            with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(self._ended.wait(), timeout)
         return not self.held
 

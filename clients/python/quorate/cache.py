@@ -1,7 +1,5 @@
 """A copy of the instances of one service, which a watch keeps current and which outlasts outages of the cluster."""
 
-from __future__ import annotations
-
 import logging
 import os
 import threading
@@ -9,14 +7,12 @@ import time
 import weakref
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
-from typing import Any, Generic, TypeVar, final
+from typing import Any, final
 
 from .cluster import Cluster, Query
 from .errors import QuorateError, UnavailableError, invalid
 from .instance import Instance
 from .watch import BaseWatch, Observer, Watch
-
-V = TypeVar("V")
 
 logger = logging.getLogger("quorate")
 
@@ -36,7 +32,7 @@ class CachedInstances(list[Instance]):
         """The seconds since the cluster last confirmed this list."""
 
 
-class BaseCache(Generic[V]):
+class BaseCache[V]:
     """The part that the caches of instances and of keys share."""
 
     _CONTENT: str
@@ -111,14 +107,14 @@ class ServiceCache(BaseCache[list[Instance]]):
 
 
 @dataclass(frozen=True)
-class _Snapshot(Generic[V]):
+class _Snapshot[V]:
     items: V
     confirmed_at: float
     is_followed: bool
     """Whether the current connection has confirmed the items."""
 
 
-class _Feed(Generic[V]):
+class _Feed[V]:
     """The thread of a cache. It has no reference to the cache, so that an unused cache is collected."""
 
     def __init__(self, watch: Callable[[Observer], BaseWatch[V]]) -> None:

@@ -1,16 +1,11 @@
 """Cancellation of a blocking call by another thread. Outside `Scope.run`, calls are never cancelled."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import threading
 import time
 from collections.abc import Callable
 from contextvars import ContextVar
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
 class Cancelled(BaseException):
@@ -33,7 +28,7 @@ class Scope:
         self._lock = threading.Lock()
         self._socket: socket.socket | None = None
 
-    def run(self, call: Callable[[], T]) -> T:
+    def run[T](self, call: Callable[[], T]) -> T:
         """Runs the call in this thread."""
         self.queued = time.monotonic() - self._created_at
         token = _current.set(self)

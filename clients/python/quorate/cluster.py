@@ -264,6 +264,11 @@ class Cluster:
 
         return self._fail_over(request, open_stream, self._settings.timeout)
 
+    def delete_at(self, member: Member, path: str, timeout: float) -> None:
+        """Makes one attempt to delete an object that only this member has."""
+        request = self._prepare("DELETE", path, (), None, False)
+        self._connections.fetch(member, request, timeout, time.monotonic() + timeout)
+
     def _prepare(self, method: str, path: str, query: Query, body: dict[str, Any] | None, repeatable: bool) -> Request:
         target = quote(path, safe=string.punctuation)
         parameters = urlencode([(name, value) for name, value in query if value != ""])

@@ -1,7 +1,5 @@
 """The credentials file: the endpoints, the certificate authorities and the token of a program."""
 
-from __future__ import annotations
-
 import json
 import logging
 import os
@@ -97,7 +95,7 @@ def _parse(data: bytes) -> Credentials:
     if ca:
         try:
             ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=ca)
-        except (ssl.SSLError, TypeError, ValueError):
+        except ssl.SSLError, TypeError, ValueError:
             raise invalid("ca: the field does not contain valid certificates as PEM") from None
     server_name = _text(fields, "server_name")
     if server_name and not _SERVER_NAME.fullmatch(server_name):
@@ -122,7 +120,7 @@ def _decode(data: bytes) -> dict[str, object]:
         fields = None
     except UnicodeDecodeError:
         raise invalid("it is not UTF-8 text") from None
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         fields = None
     if not isinstance(fields, dict):
         raise invalid("it is not a JSON object")

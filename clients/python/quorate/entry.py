@@ -1,7 +1,5 @@
 """The values that reads and writes of keys return."""
 
-from __future__ import annotations
-
 import base64
 from dataclasses import dataclass, field
 from typing import Any

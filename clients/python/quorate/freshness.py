@@ -4,8 +4,6 @@ An isolated member keeps serving stale reads, because it cannot know whether the
 compares its staleness with theirs. All reads and watches of a member share one comparison.
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
 import os

@@ -1,7 +1,5 @@
 """A copy of the keys with a prefix, which a watch keeps current and which outlasts outages of the cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import final
 

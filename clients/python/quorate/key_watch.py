@@ -1,19 +1,15 @@
 """Watches of a key, or of the keys with a prefix."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import Any, TypeVar, final
+from typing import Any, final
 from urllib.parse import quote, urlencode
 
 from .cluster import Cluster
 from .entry import KeyEntry
 from .watch import BaseWatch, Observer
 
-V = TypeVar("V")
 
-
-class BaseKeyWatch(BaseWatch[V]):
+class BaseKeyWatch[V](BaseWatch[V]):
     """Decodes the events of keys. `selection` has the parameter `key` or `prefix`."""
 
     def __init__(

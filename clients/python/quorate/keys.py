@@ -1,7 +1,5 @@
 """The configuration store: keys with a history, and locks."""
 
-from __future__ import annotations
-
 import builtins
 import time
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Silence alone does not tell a slow member from one that hangs. So a request only
 member reports an election.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import logging

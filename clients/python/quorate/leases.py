@@ -1,7 +1,5 @@
 """Strict leases: those of locks, and those that make the writes of keys take effect once."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import math

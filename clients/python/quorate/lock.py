@@ -1,7 +1,5 @@
 """Locks with fencing tokens."""
 
-from __future__ import annotations
-
 import logging
 import math
 import threading

@@ -1,7 +1,5 @@
 """Checks of endpoints, tokens and paths. No message repeats a value that could be a secret."""
 
-from __future__ import annotations
-
 import ipaddress
 import os
 import re

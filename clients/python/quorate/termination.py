@@ -1,7 +1,5 @@
 """The default action at SIGTERM: the process ends its registrations, and then dies of the signal."""
 
-from __future__ import annotations
-
 import os
 import signal
 import threading

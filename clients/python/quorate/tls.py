@@ -1,7 +1,5 @@
 """The TLS context for new connections, which follows changes of its files."""
 
-from __future__ import annotations
-
 import logging
 import os
 import ssl

@@ -1,7 +1,5 @@
 """Transactions, and the conversion of arguments to the fields of requests about keys."""
 
-from __future__ import annotations
-
 import base64
 from typing import Any, final
 

@@ -1,10 +1,7 @@
 """Blocking steps of a request that call a function at short intervals, which can end the wait with an exception."""
 
-from __future__ import annotations
-
 import functools
 import io
-import socket
 import threading
 import time
 from collections.abc import Callable
@@ -57,7 +54,7 @@ def response(connection: HTTPConnection, silence: float, on_wait: OnWait | None)
         try:
             first = sock.recv(io.DEFAULT_BUFFER_SIZE)
             break
-        except socket.timeout:
+        except TimeoutError:
             if on_wait is None or time.monotonic() >= deadline:
                 raise
         on_wait(True)

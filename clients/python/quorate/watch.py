@@ -8,6 +8,7 @@ import logging
 import os
 import secrets
 import socket
+import threading
 import time
 from collections.abc import Iterable, Iterator, Mapping
 from http.client import HTTPException
@@ -16,7 +17,7 @@ from typing import Any, NamedTuple, Protocol, TypeVar, final
 
 from .cluster import Cluster, Query
 from .connections import Exchange, Member
-from .errors import UnavailableError
+from .errors import QuorateError, UnavailableError
 from .freshness import is_current
 from .instance import Instance
 
@@ -31,6 +32,8 @@ _SILENCE_MAX = 10.0
 _CONNECT_INTERVAL = 1.0
 # A watch reconnects at this staleness even if no member is known to be current, such as behind a load balancer.
 _STALENESS_MAX = 15.0
+# How long a member that hangs delays the end of a watch.
+_END_MAX = 0.5
 
 
 class Observer(Protocol):
@@ -108,12 +111,24 @@ class BaseWatch(Iterator[V]):
 
     def close(self) -> None:
         """Ends the iteration."""
+        was_closed = self._closed
         self._closed = True
         exchange = self._exchange
-        if exchange:
-            with contextlib.suppress(OSError):
-                # Wakes up a thread that reads. Closing the connection would wait for that thread.
-                socket.socket.shutdown(exchange.socket, socket.SHUT_RDWR)
+        if was_closed or exchange is None or self._process != os.getpid():
+            return
+        if threading.main_thread().is_alive():
+            # An event loop may be the caller.
+            threading.Thread(target=self._end, args=(exchange,), name="quorate watch", daemon=False).start()
+        else:
+            self._end(exchange)
+
+    def _end(self, exchange: Exchange) -> None:
+        """Tells the member that the watch has ended, so that drains do not wait for it to reconnect."""
+        with contextlib.suppress(QuorateError):
+            self._cluster.delete_at(exchange.member, f"/v1/watch/sessions/{self._session + self._process}", _END_MAX)
+        with contextlib.suppress(OSError):
+            # Wakes up a thread that reads. Closing the connection would wait for that thread.
+            socket.socket.shutdown(exchange.socket, socket.SHUT_RDWR)
 
     def __next__(self) -> V:
         """Waits for the next change.

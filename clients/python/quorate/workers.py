@@ -9,8 +9,6 @@ No process waits for the network while it blocks the group. A process that start
 forms a new group with a new incarnation, and the generation protects its registration from the old group.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import logging

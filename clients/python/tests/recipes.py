@@ -69,7 +69,7 @@ class Recipes(TestCase):
             connection.request("GET", path)
             response = connection.getresponse()
             return response.status, response.read()
-        except (OSError, HTTPException):
+        except OSError, HTTPException:
             return None
         finally:
             connection.close()

@@ -1,7 +1,5 @@
 """Reads and caches at a member whose state is outdated."""
 
-from __future__ import annotations
-
 import time
 from typing import Any
 from unittest import mock

@@ -131,7 +131,7 @@ class HangingLeader(TestCase):
         def drop_packets(connection):
             if f"{connection.host}:{connection.port}" == self.addresses[0]:
                 ended.wait()
-                raise socket.timeout
+                raise TimeoutError
             connect(connection)
 
         self.elect()

@@ -34,7 +34,7 @@ RESPONSE = {"generation": 1, "leaseId": 1, "propagation": {"laggardCount": 0}}
 
 @unittest.skipIf(sys.platform == "win32", "this system has no signals")
 class Termination(TestCase):
-    def terminate(self, member: Member, text: str) -> "subprocess.Popen[str]":
+    def terminate(self, member: Member, text: str) -> subprocess.Popen[str]:
         """Starts a program, and sends SIGTERM when it serves."""
         # A program that dies during its drain leaves a record of that for its successor.
         directory = tempfile.TemporaryDirectory()
@@ -53,7 +53,7 @@ class Termination(TestCase):
         process.terminate()
         return process
 
-    def assert_serves(self, process: "subprocess.Popen[str]") -> None:
+    def assert_serves(self, process: subprocess.Popen[str]) -> None:
         print("request", file=process.stdin, flush=True)
         self.assertEqual(process.stdout.readline(), "request\n")
 

@@ -234,7 +234,6 @@ fn explain_bind_error(error: &io::Error) -> String {
 
 #[cfg(test)]
 mod tests {
-    use futures::StreamExt as _;
     use tokio::{
         io::{AsyncReadExt as _, AsyncWriteExt as _},
         net::TcpStream,

@@ -137,7 +137,7 @@ impl FileChanges {
     /// Uses changed files for new connections. Never returns.
     pub(crate) async fn follow(mut self) -> Infallible {
         if self.reloaders.is_empty() && self.issuer.is_none() {
-            return future::pending().await;
+            future::pending::<!>().await;
         }
         let mut tick = interval(CHECK_INTERVAL);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -150,7 +150,7 @@ impl FileChanges {
             match checked.await {
                 Ok(checked) => self = checked,
                 // The runtime is shutting down.
-                Err(_) => return future::pending().await,
+                Err(_) => future::pending::<!>().await,
             }
         }
     }

@@ -167,7 +167,7 @@ impl<T: FileToken> Reloader<T> {
             match checked.await {
                 Ok(checked) => self = checked,
                 // The runtime is shutting down.
-                Err(_) => return future::pending().await,
+                Err(_) => future::pending::<!>().await,
             }
             observe(
                 self.token.borrow().as_ref(),

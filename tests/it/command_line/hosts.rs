@@ -139,6 +139,11 @@ async fn override_succeeds_only_if_it_takes_out_all_that_it_names() {
         let finished = cluster.run(&line.split(' ').collect::<Vec<_>>()).await;
         finished.exited_with(code);
     }
+    cluster
+        .run_ok(&["override", "set", "--zone-out=a", "--reason=r", "-A"])
+        .await;
+    let listed = cluster.run_ok(&["override", "list", "-A"]).await;
+    assert!(listed.contains("default") && listed.contains("staging"), "{listed}");
 }
 
 #[tokio::test]

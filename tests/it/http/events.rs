@@ -94,3 +94,23 @@ async fn open_streams_do_not_delay_a_drain_that_waits_for_watchers() {
     assert_eq!(drained["propagation"]["acknowledgedCount"], 1, "{drained}");
     reading.abort();
 }
+
+#[tokio::test]
+async fn writes_do_not_wait_for_a_watch_that_its_client_has_ended() {
+    let cluster = Cluster::start(1).await;
+    let http = HttpApi::of(cluster.member(1));
+    register(&http, "a", "").await;
+    for (watch, method, write) in [
+        ("watch?service=web", "POST", "services/web/instances/a/drain?"),
+        ("watch/keys?prefix=a", "PUT", "keys/a?raw&"),
+    ] {
+        let mut events = http.events(&format!("/v1/{watch}&sessionId=7")).await;
+        events.next_of("reset").await;
+        assert_eq!(http.send("DELETE", "/v1/watch/sessions/8", "").await.status, 404);
+        http.send("DELETE", "/v1/watch/sessions/7", "").await.ok();
+        while events.next().await.is_some() {}
+        let path = format!("/v1/{write}propagate.timeoutMs=5000");
+        let written = http.send(method, &path, "").await.ok();
+        assert_eq!(written["propagation"]["laggardCount"], 0, "{written}");
+    }
+}

@@ -27,6 +27,7 @@ use futures::{
     stream::{BoxStream, Stream},
 };
 use prost::Message as _;
+use quorate_xds::message;
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Request, Status, transport::Channel};
@@ -57,14 +58,13 @@ pub(crate) struct Update {
 
 /// A node with these entries in its metadata.
 pub(crate) fn node(id: &str, metadata: &[(&str, Kind)]) -> Node {
-    let fields = (metadata.iter().cloned()).map(|(key, kind)| (key.to_owned(), Value { kind: Some(kind) }));
-    Node {
+    let fields = (metadata.iter().cloned()).map(|(key, kind)| (key.to_owned(), message!(Value { kind: Some(kind) })));
+    message!(Node {
         id: id.to_owned(),
-        metadata: Some(Struct {
+        metadata: Some(message!(Struct {
             fields: fields.collect(),
-        }),
-        ..Node::default()
-    }
+        })),
+    })
 }
 
 // === impl Ads ===
@@ -114,50 +114,45 @@ impl Ads {
     pub(crate) fn resume(&mut self, type_url: &str, names: &[impl ToString], known: &[&str], version: &str) {
         let names: Vec<String> = names.iter().map(ToString::to_string).collect();
         (self.names.entry(type_url.to_owned()).or_default()).extend(names.clone());
-        let delta = DeltaDiscoveryRequest {
+        let delta = message!(DeltaDiscoveryRequest {
             resource_names_subscribe: names,
             initial_resource_versions: known
                 .iter()
                 .map(|name| ((*name).to_owned(), version.to_owned()))
                 .collect(),
-            ..DeltaDiscoveryRequest::default()
-        };
+        });
         self.send(type_url, version, delta);
     }
 
     pub(crate) fn unsubscribe(&mut self, type_url: &str, name: &str) {
         self.names.get_mut(type_url).unwrap().remove(name);
-        let delta = DeltaDiscoveryRequest {
+        let delta = message!(DeltaDiscoveryRequest {
             resource_names_unsubscribe: vec![name.to_owned()],
-            ..DeltaDiscoveryRequest::default()
-        };
+        });
         self.send(type_url, "", delta);
     }
 
     /// Acknowledges a response, or rejects it with a message.
     pub(crate) fn reply(&mut self, update: &Update, rejection: Option<&str>) {
-        let delta = DeltaDiscoveryRequest {
+        let delta = message!(DeltaDiscoveryRequest {
             response_nonce: update.nonce.clone(),
-            error_detail: rejection.map(|message| rpc::Status {
+            error_detail: rejection.map(|message| message!(rpc::Status {
                 message: message.to_owned(),
-                ..rpc::Status::default()
-            }),
-            ..DeltaDiscoveryRequest::default()
-        };
+            })),
+        });
         self.send(&update.type_url, &update.version, delta);
     }
 
     fn send(&mut self, type_url: &str, version: &str, mut delta: DeltaDiscoveryRequest) {
         (delta.node, delta.type_url) = (self.node.take(), type_url.to_owned());
-        let whole = DiscoveryRequest {
+        let whole = message!(DiscoveryRequest {
             version_info: version.to_owned(),
             node: delta.node.clone(),
             resource_names: self.names[type_url].iter().cloned().collect(),
             type_url: type_url.to_owned(),
             response_nonce: delta.response_nonce.clone(),
             error_detail: delta.error_detail.clone(),
-            ..DiscoveryRequest::default()
-        };
+        });
         // The end of the stream shows in its responses.
         drop(self.requests.send((whole, delta)));
     }

@@ -1,9 +1,7 @@
 //! Barriers after an outage of the members or the network, while xDS clients may be backing off.
 
-use std::time::Duration;
-
+use quorate_client::{ClusterResponse, Status};
 use quorate_tests::{Proxy, TrafficMode, run};
-use tokio::time::sleep;
 use tonic::transport::Channel;
 
 use super::*;
@@ -55,10 +53,14 @@ async fn dead_member_is_waited_for_as_long_as_its_kind_of_client_needs() {
         let cluster = Cluster::start(3).await;
         let (leader, dead) = (cluster.leader().await, cluster.followers().await[0]);
         register(&HttpApi::of(leader), "web", 80, json!({})).await;
+        let revision = leader.wait_ready().await.header.revision;
         let mut ads = client_of(dead.addresses().client, "edge", user_agent).await;
         ads.accept().await;
-        // The member records the bound of its clients once a second.
-        sleep(Duration::from_secs(4)).await;
+        // The bound of Envoy is the default, which needs no record.
+        let is_recorded = |it: &ClusterResponse<Status>| user_agent == "envoy" || it.header.revision > revision;
+        leader
+            .wait_until("has recorded the bound", SETTLED_WITHIN, is_recorded)
+            .await;
         dead.kill();
         let endpoint = format!("--endpoints={}", leader.addresses().client);
         let drain = run([&DRAIN[..], &["--wait-timeout=25s", &endpoint]].concat()).await;

@@ -171,7 +171,7 @@ class Quorate:
     def start(self) -> None:
         """Starts the members that are not running, and waits until all members are ready."""
         peers = [f"127.0.0.1:{port + 1}" for port in self._ports]
-        for member, (client, peer) in enumerate(zip(self.endpoints, peers)):
+        for member, (client, peer) in enumerate(zip(self.endpoints, peers, strict=True)):
             if member in self._processes:
                 continue
             settings = {

@@ -142,7 +142,7 @@ impl Forwarder<'_> {
         let needed = bytes.len() as u64;
         let subtract = |left: u64| Some(left.saturating_sub(needed));
         let left = &self.shared.reset_budget;
-        let before = left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, subtract);
+        let before = left.try_update(Ordering::Relaxed, Ordering::Relaxed, subtract);
         let forwarded = before.unwrap_or_default().min(needed);
         &bytes[..usize::try_from(forwarded).expect("at most the length of the piece")]
     }

@@ -117,6 +117,9 @@ pub(crate) struct OverrideClearArgs {
 pub(crate) struct OverrideListArgs {
     /// List only the overrides that affect this service.
     pub(crate) service: Option<ServiceName>,
+    /// List the overrides of all namespaces.
+    #[arg(long, short = 'A')]
+    pub(crate) all_namespaces: bool,
     #[command(flatten)]
     pub(crate) read: ReadArgs,
 }

@@ -54,6 +54,8 @@ struct OverrideView {
     revision: u64,
     set_at_ms: u64,
     remaining_ms: Option<u64>,
+    #[serde(skip)]
+    shows_namespace: bool,
 }
 
 /// The target of an override: one of the fields of its subject is set, the others are `null`.
@@ -168,6 +170,16 @@ impl View for OverrideClearedView {
     }
 }
 
+impl OverridesView {
+    /// Names the namespace of each override in the table.
+    pub(crate) fn with_namespaces(mut self, shows_namespaces: bool) -> Self {
+        for view in self.overrides.iter_mut().chain(&mut self.version_overrides) {
+            view.shows_namespace = shows_namespaces;
+        }
+        self
+    }
+}
+
 impl View for OverridesView {
     fn text(&self, detail: Detail) -> String {
         let overrides = table(
@@ -214,7 +226,12 @@ impl OverrideView {
     /// The service, or `*` if the override applies to all services of the namespace.
     fn service(&self) -> String {
         let service = self.target.service.as_str();
-        if service.is_empty() { "*" } else { service }.to_owned()
+        let service = if service.is_empty() { "*" } else { service };
+        if self.shows_namespace {
+            format!("{}/{service}", self.target.namespace)
+        } else {
+            service.to_owned()
+        }
     }
 }
 
@@ -285,6 +302,7 @@ impl From<&OverrideState> for OverrideView {
             reason: spec.reason().to_string(),
             revision: current.revision.get(),
             set_at_ms: current.set_at_ms,
+            shows_namespace: false,
             remaining_ms: current.remaining.map(milliseconds),
         }
     }
@@ -299,6 +317,7 @@ impl From<&VersionOverrideState> for OverrideView {
             reason: spec.reason().to_string(),
             revision: current.revision.get(),
             set_at_ms: current.set_at_ms,
+            shows_namespace: false,
             remaining_ms: current.remaining.map(milliseconds),
         }
     }

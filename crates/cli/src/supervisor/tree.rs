@@ -51,7 +51,7 @@ pub(crate) struct ProcessTree {
 /// Reaps the processes that the first process of a container inherits, while there is no [`ProcessTree`].
 pub(crate) async fn reap_orphans() -> Infallible {
     let Ok(mut exits) = signals::install(SignalKind::child()) else {
-        return pending().await;
+        pending::<!>().await
     };
     loop {
         while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}

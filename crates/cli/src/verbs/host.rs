@@ -15,7 +15,8 @@ pub(super) async fn set_availability(
     change: HostChange,
     wait: &PropagateArgs,
 ) -> Result<(), Failure> {
-    let (address, is_enabling) = (change.address.clone(), change.availability == Availability::Enabled);
+    let address = change.address.clone();
+    let is_enabling = change.availability == Availability::Enabled;
     let client = context.client_with_propagation(wait);
     let response = context.send_write(wait, client.set_host_availability(change)).await?;
     let changed = &response.value;

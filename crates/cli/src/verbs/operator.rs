@@ -81,7 +81,8 @@ async fn write_override(
     client: Client,
 ) -> Result<ClusterResponse<OverrideSet>, Failure> {
     let client = if args.in_advance { client.in_advance() } else { client };
-    let (change, expires_after) = ((args.service.as_ref(), &args.wait), args.expires_after()?);
+    let change = (args.service.as_ref(), &args.wait);
+    let expires_after = args.expires_after()?;
     match args.spec(&context.namespace)? {
         AnyOverride::InstanceOrZone(spec) => {
             context
@@ -134,9 +135,19 @@ async fn clear_override(
 }
 
 async fn list(context: &Context, args: &OverrideListArgs) -> Result<(), Failure> {
-    let client = context.client.with_consistency(args.read.consistency);
-    let response = context.send(client.list_all_overrides(args.service.as_ref())).await?;
-    context.print(&OverridesView::from(&response))
+    let read = async |context: &Context| {
+        let client = context.client.with_consistency(args.read.consistency);
+        context.send(client.list_all_overrides(args.service.as_ref())).await
+    };
+    let mut response = read(context).await?;
+    for other in namespaces(context, args.all_namespaces).await? {
+        if other.namespace != context.namespace {
+            let listed = read(&other).await?.value;
+            response.value.overrides.extend(listed.overrides);
+            response.value.version_overrides.extend(listed.version_overrides);
+        }
+    }
+    context.print(&OverridesView::from(&response).with_namespaces(args.all_namespaces))
 }
 
 pub(super) async fn service(context: &Context, args: &ServiceArgs) -> Result<(), Failure> {

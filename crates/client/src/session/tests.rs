@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use prost::Message as _;
 use quorate_model::{InstanceId, MemberAddress, ServiceName, limits};
 use quorate_proto::registry as pb;
 

@@ -98,6 +98,10 @@ impl TlsClient {
     pub(crate) fn new(trust: Trust, clock: Arc<dyn Clock>) -> Self {
         Self {
             trust,
+            #[expect(
+                deprecated,
+                reason = "the provider with post-quantum algorithms needs more than a C compiler"
+            )]
             provider: Arc::new(ring::default_provider()),
             time: Arc::new(WallTime(clock)),
         }

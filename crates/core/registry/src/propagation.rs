@@ -5,7 +5,7 @@
 //! sessions that have not. Such a session may have resumed at another member, even if its old stream still seems to be
 //! connected. Therefore the next round queries all members for it.
 //!
-//! Whatever cannot acknowledge is waited for by time, see [`quorate_model::client_bounds`]: each member reports its
+//! A client that cannot acknowledge delays a write for a fixed time, see [`quorate_model::client_bounds`]: each member reports its
 //! disconnected sessions and the caches of its clients until their bounds are over, and a member that is silent or has
 //! restarted counts for the longest bound in the cluster.
 

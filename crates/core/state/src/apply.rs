@@ -63,7 +63,6 @@ pub(crate) type Applied = Result<(Outcome, Vec<Event>), Rejection>;
 type MutationApplied = Result<(MutationOutcome, Option<Event>), Rejection>;
 
 /// Applies `command` from a log entry of `leadership`, at the revision to which `state` has been advanced.
-#[expect(clippy::too_many_lines, reason = "one arm for each command")]
 pub(crate) fn dispatch(
     state: &mut State,
     leadership: Leadership,
@@ -72,7 +71,6 @@ pub(crate) fn dispatch(
 ) -> Applied {
     check(state, command, sender)?;
     let leads = |by: &Leadership| *by == leadership;
-    let lapse = |state, leases, guarding| Ok(lapse_leases::apply(state, leases, leadership, guarding));
     match command {
         Command::Bootstrap {
             cluster_id,
@@ -114,10 +112,8 @@ pub(crate) fn dispatch(
         } => set_service_settings::apply(state, service, (patch, *min_available), *reset),
         Command::ClaimMember { id, reserved, nonce } => claim_member::apply(state, *id, *reserved, *nonce),
         // Findings of another leader have no effect.
-        Command::LapseLeases { by, leases } => lapse(state, if_current(*by, leadership, leases), Guarding::Guarded),
-        Command::LapseRestoredLeases { by, leases } => {
-            lapse(state, if_current(*by, leadership, leases), Guarding::Unguarded)
-        }
+        Command::LapseLeases { by, leases } => Ok(lapse(state, (*by, leadership), leases, Guarding::Guarded)),
+        Command::LapseRestoredLeases { by, leases } => Ok(lapse(state, (*by, leadership), leases, Guarding::Unguarded)),
         Command::ReviveLeases { by, leases } => Ok(revive_leases::apply(state, if_current(*by, leadership, leases))),
         Command::FailDeniedChecks(id, lapse) => Ok(fail_denied_checks::apply(state, *id, *lapse)),
         Command::RecordUse(used) => Ok(record_use::apply(state, used)),
@@ -171,6 +167,15 @@ fn check_level(state: &State, required: FeatureLevel) -> Result<(), Rejection> {
 /// outdated.
 fn if_current(by: Leadership, leadership: Leadership, leases: &[(LeaseId, Revision)]) -> &[(LeaseId, Revision)] {
     if by == leadership { leases } else { &[] }
+}
+
+fn lapse(
+    state: &mut State,
+    (by, leadership): (Leadership, Leadership),
+    leases: &[(LeaseId, Revision)],
+    guarding: Guarding,
+) -> (Outcome, Vec<Event>) {
+    lapse_leases::apply(state, if_current(by, leadership, leases), leadership, guarding)
 }
 
 fn mutate_alone(state: &mut State, mutation: &Mutation) -> Applied {

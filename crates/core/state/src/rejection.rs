@@ -29,7 +29,7 @@ pub enum Rejection {
         current: Generation,
     },
     /// The instance does not exist.
-    #[error("the instance does not exist: register it first")]
+    #[error("the instance does not exist: check its id, service and namespace")]
     NotFound,
     /// A limit is reached.
     #[error("over the limit of {} {limit}", limit.max())]

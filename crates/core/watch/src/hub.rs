@@ -188,7 +188,7 @@ impl Hub {
     pub(crate) fn count_session(&self) -> Option<usize> {
         let increment = |open: usize| (open < self.shared.limits.sessions_max).then_some(open + 1);
         let open = &self.shared.counters.sessions;
-        open.fetch_update(Ordering::Relaxed, Ordering::Relaxed, increment).ok()
+        open.try_update(Ordering::Relaxed, Ordering::Relaxed, increment).ok()
     }
 
     pub(crate) fn uncount_session(&self) {

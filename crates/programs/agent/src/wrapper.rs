@@ -38,6 +38,9 @@ const REDRAIN_INTERVAL: Duration = Duration::from_secs(1);
 /// The most laggards of a drain that are printed.
 const LAGGARDS_MAX: usize = 5;
 
+/// The time after which a drain says that it is waiting.
+const DRAIN_NOTICE_DELAY: Duration = Duration::from_secs(2);
+
 /// The instance of a command.
 #[derive(Debug, Clone)]
 pub struct WrapperOptions {
@@ -144,7 +147,16 @@ impl Wrapper {
         };
         let client = client.with_propagation(wait);
         let barrier = client.set_availability(&key.service, &key.id, Some(generation), draining);
-        let response = timeout(wait.as_duration() + STOP_WRITE_TIMEOUT, Box::pin(barrier)).await;
+        let mut barrier = Box::pin(timeout(wait.as_duration() + STOP_WRITE_TIMEOUT, barrier));
+        let response = if let Ok(response) = timeout(DRAIN_NOTICE_DELAY, &mut barrier).await {
+            response
+        } else {
+            let limit = wait.as_duration();
+            (self.host.log)(&format!(
+                "waiting up to {limit:?} (--wait-timeout) until no client uses {key}"
+            ));
+            barrier.await
+        };
         let propagation = response.ok().and_then(|response| response.ok()?.value.propagation);
         if !propagation.as_ref().is_some_and(Propagation::is_complete) {
             (self.host.log)(&format!(

@@ -106,14 +106,16 @@ pub(crate) async fn instance(request: &Request<'_>) -> Result<Response, Refusal>
 }
 
 fn count_lookup(request: &Request<'_>) -> Result<(), Refusal> {
-    let (registry, service) = (request.call.registry(), request.service()?);
+    let registry = request.call.registry();
+    let service = request.service()?;
     drop(registry.count_in_any_case(&service, None));
     registry.record_cached_in_any_case(&service, Cache::EUREKA);
     Ok(())
 }
 
 fn count_reader(request: &Request<'_>) {
-    let (registry, namespace) = (request.call.registry(), NamespaceName::default());
+    let registry = request.call.registry();
+    let namespace = NamespaceName::default();
     registry.count_reader(&namespace);
     registry.record_cached_namespace(&namespace, Cache::EUREKA);
 }

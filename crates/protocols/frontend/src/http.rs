@@ -41,7 +41,7 @@ use tokio::sync::watch::Receiver;
 use crate::{grpc, grpc::Services};
 use reads::Reads;
 use simple::Calls;
-use watch::RecentEvents;
+use watch::{RecentEvents, sessions::Sessions};
 
 pub use dispatcher::{Dispatcher, ResponseFuture};
 pub(crate) use endpoint::{Endpoint, HttpRequest, exempt};
@@ -57,6 +57,7 @@ struct Shared {
     services: Services,
     reads: Reads,
     recent_events: RecentEvents,
+    watch_sessions: Sessions,
     calls: Calls,
     serving: Receiver<bool>,
 }
@@ -74,6 +75,7 @@ pub fn router(
         services,
         reads: Reads::default(),
         recent_events: RecentEvents::default(),
+        watch_sessions: Sessions::default(),
         calls: Calls::new(instances),
         serving,
     });
@@ -112,6 +114,7 @@ fn endpoints() -> impl Iterator<Item = Endpoint> {
         .chain(ui::endpoints())
         .chain([
             discovery::endpoint(),
+            watch::sessions::endpoint(),
             openapi::endpoint(),
             metrics::endpoint(),
             metrics::services::endpoint(),

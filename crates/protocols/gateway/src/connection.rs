@@ -111,7 +111,7 @@ impl From<SocketAddr> for ClientConnection {
 impl StreamPermit {
     fn of(streams: &Arc<AtomicUsize>, max: usize) -> Option<Self> {
         let one_more = |open: usize| (open < max).then_some(open + 1);
-        let taken = streams.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more);
+        let taken = streams.try_update(Ordering::Relaxed, Ordering::Relaxed, one_more);
         taken.is_ok().then(|| Self(Arc::clone(streams)))
     }
 }

@@ -15,6 +15,7 @@ mod admission;
 mod endpoints;
 mod hosts;
 mod localities;
+mod message;
 mod name;
 mod node;
 mod request;

@@ -13,12 +13,9 @@ use std::{
     net::{Ipv4Addr, SocketAddr},
 };
 
-use envoy_types::pb::{
-    envoy::config::{
-        core::v3::{self as core, address, socket_address::PortSpecifier},
-        endpoint::v3::{self as wire, LbEndpoint, LocalityLbEndpoints, lb_endpoint::HostIdentifier},
-    },
-    google::protobuf::UInt32Value,
+use envoy_types::pb::envoy::config::{
+    core::v3::{self as core, address, socket_address::PortSpecifier},
+    endpoint::v3::{self as wire, LbEndpoint, LocalityLbEndpoints, lb_endpoint::HostIdentifier},
 };
 use prost::Message;
 use quorate_model::Locality;
@@ -26,6 +23,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::{
     endpoints::Target,
+    message,
+    resources::uint32,
     slots::{ClientSlots, DISTANCES, Group},
 };
 
@@ -192,13 +191,11 @@ impl Layout {
 }
 
 fn with_name(distance: u8, number: u32, encoded: &[u8]) -> Vec<u8> {
-    let name = LocalityLbEndpoints {
-        locality: Some(core::Locality {
+    let name = message!(LocalityLbEndpoints {
+        locality: Some(message!(core::Locality {
             sub_zone: format!("{distance}.{number}"),
-            ..core::Locality::default()
-        }),
-        ..LocalityLbEndpoints::default()
-    };
+        })),
+    });
     [&name.encode_to_vec(), encoded].concat()
 }
 
@@ -210,11 +207,11 @@ fn named(priority: u8, endpoints: Weighted<'_>) -> Vec<LocalityLbEndpoints> {
         groups.entry(group).or_default().push(address);
     }
     let localities = groups.into_iter().map(|((region, zone, version, weight), addresses)| {
-        let name = core::Locality {
+        let name = message!(core::Locality {
             region: text(region.as_ref()),
             zone: text(zone.as_ref()),
             sub_zone: format!("{version}/{weight}"),
-        };
+        });
         locality(Some(name), priority, weight, &addresses)
     });
     localities.collect()
@@ -240,14 +237,13 @@ fn by_weight(priority: u8, distance: u8, endpoints: Weighted<'_>) -> Vec<(Group,
 
 fn locality(name: Option<core::Locality>, priority: u8, weight: u32, addresses: &[SocketAddr]) -> LocalityLbEndpoints {
     let sum: u32 = addresses.iter().map(|_| weight).sum();
-    LocalityLbEndpoints {
+    message!(LocalityLbEndpoints {
         locality: name,
         // gRPC ignores a locality with the weight 0.
-        load_balancing_weight: Some(UInt32Value { value: sum.max(1) }),
+        load_balancing_weight: Some(uint32(sum.max(1))),
         priority: priority.into(),
         lb_endpoints: addresses.iter().map(|address| lb_endpoint(*address, weight)).collect(),
-        ..LocalityLbEndpoints::default()
-    }
+    })
 }
 
 /// 0 in the preferred zone, 1 in its region, and 2 elsewhere.
@@ -267,21 +263,18 @@ fn distance(locality: &Locality, preferred: Option<&Locality>) -> u8 {
 }
 
 fn lb_endpoint(address: SocketAddr, weight: u32) -> LbEndpoint {
-    let socket = core::SocketAddress {
+    let socket = message!(core::SocketAddress {
         address: address.ip().to_string(),
         port_specifier: Some(PortSpecifier::PortValue(address.port().into())),
-        ..core::SocketAddress::default()
-    };
-    LbEndpoint {
-        load_balancing_weight: Some(UInt32Value { value: weight }),
-        host_identifier: Some(HostIdentifier::Endpoint(wire::Endpoint {
-            address: Some(core::Address {
+    });
+    message!(LbEndpoint {
+        load_balancing_weight: Some(uint32(weight)),
+        host_identifier: Some(HostIdentifier::Endpoint(message!(wire::Endpoint {
+            address: Some(message!(core::Address {
                 address: Some(address::Address::SocketAddress(socket)),
-            }),
-            ..wire::Endpoint::default()
-        })),
-        ..LbEndpoint::default()
-    }
+            })),
+        }))),
+    })
 }
 
 fn text(value: Option<&impl ToString>) -> String {

@@ -176,6 +176,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::message;
 
     fn decode(variant: Variant, message: &impl Message) -> Result<Request, Error> {
         Request::decode(variant, &message.encode_to_vec().into())
@@ -183,10 +184,9 @@ mod tests {
 
     #[test]
     fn fields_have_the_numbers_of_envoy() {
-        let error_detail = Some(Status {
+        let error_detail = Some(message!(Status {
             message: "bad\nweight".to_owned(),
-            ..Status::default()
-        });
+        }));
         let expected = Request {
             type_url: "type".to_owned(),
             nonce: "3".to_owned(),
@@ -196,24 +196,22 @@ mod tests {
             version_text: "1-20-ab".to_owned(),
             ..Request::default()
         };
-        let whole = envoy::DiscoveryRequest {
+        let whole = message!(envoy::DiscoveryRequest {
             version_info: "1-20-ab".to_owned(),
             resource_names: vec!["web".to_owned()],
             type_url: "type".to_owned(),
             response_nonce: "3".to_owned(),
             error_detail: error_detail.clone(),
-            ..Default::default()
-        };
+        });
         assert_eq!(decode(Variant::StateOfTheWorld, &whole).unwrap(), expected);
-        let delta = envoy::DeltaDiscoveryRequest {
+        let delta = message!(envoy::DeltaDiscoveryRequest {
             type_url: "type".to_owned(),
             resource_names_subscribe: vec!["web".to_owned()],
             resource_names_unsubscribe: vec!["old".to_owned()],
             initial_resource_versions: [("db".to_owned(), "1-20-ab".to_owned())].into(),
             response_nonce: "3".to_owned(),
             error_detail,
-            ..Default::default()
-        };
+        });
         let expected = Request {
             removed_names: vec!["old".into()],
             known_names: vec!["db".into()],
@@ -225,10 +223,9 @@ mod tests {
 
     #[test]
     fn request_with_too_many_names_is_refused_before_it_is_decoded() {
-        let request = envoy::DiscoveryRequest {
+        let request = message!(envoy::DiscoveryRequest {
             resource_names: vec![String::new(); FIELDS_MAX + 1],
-            ..Default::default()
-        };
+        });
         let error = decode(Variant::StateOfTheWorld, &request).unwrap_err();
         assert_eq!(error.reason(), Reason::RequestTooLarge);
     }

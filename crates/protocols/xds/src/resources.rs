@@ -38,8 +38,10 @@ use envoy_types::pb::{
 };
 use prost::{Message, Name};
 
+use crate::message;
+
 /// The largest threshold of a circuit breaker that is also a signed integer of 32 bits, as in Java.
-const UNLIMITED: Option<UInt32Value> = Some(UInt32Value { value: u32::MAX >> 1 });
+const UNLIMITED: u32 = u32::MAX >> 1;
 
 /// A type of resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,108 +68,99 @@ impl Kind {
 
 /// The cluster with this name. It never changes, because Envoy would close its connections.
 pub(crate) fn cluster(name: &str) -> Vec<u8> {
-    let same_version = UseDownstreamHttpConfig {
+    let same_version = message!(UseDownstreamHttpConfig {
         http_protocol_options: Some(Http1ProtocolOptions::default()),
         http2_protocol_options: Some(Http2ProtocolOptions::default()),
         http3_protocol_options: None,
-    };
-    let options = HttpProtocolOptions {
+    });
+    let options = message!(HttpProtocolOptions {
         upstream_protocol_options: Some(UpstreamProtocolOptions::UseDownstreamProtocolConfig(same_version)),
-        ..HttpProtocolOptions::default()
-    };
-    let same_stream = ConfigSource {
+    });
+    let same_stream = message!(ConfigSource {
         resource_api_version: ApiVersion::V3.into(),
-        config_source_specifier: Some(ConfigSourceSpecifier::Ads(AggregatedConfigSource {})),
-        ..ConfigSource::default()
-    };
-    let by_locality = LocalityConfigSpecifier::LocalityWeightedLbConfig(LocalityWeightedLbConfig {});
-    let cluster = Cluster {
+        config_source_specifier: Some(ConfigSourceSpecifier::Ads(AggregatedConfigSource::default())),
+    });
+    let by_locality = LocalityConfigSpecifier::LocalityWeightedLbConfig(LocalityWeightedLbConfig::default());
+    let cluster = message!(Cluster {
         name: name.to_owned(),
         cluster_discovery_type: Some(ClusterDiscoveryType::Type(DiscoveryType::Eds.into())),
-        eds_cluster_config: Some(EdsClusterConfig {
+        eds_cluster_config: Some(message!(EdsClusterConfig {
             eds_config: Some(same_stream),
             service_name: String::new(),
-        }),
-        connect_timeout: Some(Duration { seconds: 2, nanos: 0 }),
+        })),
+        connect_timeout: Some(message!(Duration { seconds: 2, nanos: 0 })),
         typed_extension_protocol_options: [(HttpProtocolOptions::full_name(), any(&options))].into(),
-        common_lb_config: Some(CommonLbConfig {
+        common_lb_config: Some(message!(CommonLbConfig {
             // By default, Envoy applies new weights up to a second after it has acknowledged them.
             update_merge_window: Some(Duration::default()),
             locality_config_specifier: Some(by_locality),
-            ..CommonLbConfig::default()
-        }),
+        })),
         // Otherwise Envoy keeps calling a preferred zone whose instances refuse connections.
-        outlier_detection: Some(OutlierDetection {
-            max_ejection_percent: Some(UInt32Value { value: 100 }),
+        outlier_detection: Some(message!(OutlierDetection {
+            max_ejection_percent: Some(uint32(100)),
             // Ejection by success rate is on by default, and crashes grpc-js unless all its parameters are set.
-            enforcing_success_rate: Some(UInt32Value { value: 0 }),
-            ..OutlierDetection::default()
-        }),
+            enforcing_success_rate: Some(uint32(0)),
+        })),
         circuit_breakers: Some(no_circuit_breakers()),
-        ..Cluster::default()
-    };
+    });
     cluster.encode_to_vec()
 }
 
 /// By default, clients allow 1,024 requests and connections for a cluster, and 3 retries at a time.
 fn no_circuit_breakers() -> CircuitBreakers {
-    let thresholds = [RoutingPriority::Default, RoutingPriority::High].map(|priority| Thresholds {
-        priority: priority.into(),
-        max_connections: UNLIMITED,
-        max_pending_requests: UNLIMITED,
-        max_requests: UNLIMITED,
-        max_retries: UNLIMITED,
-        ..Thresholds::default()
+    let thresholds = [RoutingPriority::Default, RoutingPriority::High].map(|priority| {
+        message!(Thresholds {
+            priority: priority.into(),
+            max_connections: Some(uint32(UNLIMITED)),
+            max_pending_requests: Some(uint32(UNLIMITED)),
+            max_requests: Some(uint32(UNLIMITED)),
+            max_retries: Some(uint32(UNLIMITED)),
+        })
     });
-    CircuitBreakers {
+    message!(CircuitBreakers {
         thresholds: thresholds.into(),
-        ..CircuitBreakers::default()
-    }
+    })
 }
 
 /// The listener for a gRPC channel to this name. It routes all calls to the cluster of the same name.
 pub(crate) fn listener(name: &str) -> Vec<u8> {
-    let route = Route {
-        r#match: Some(RouteMatch {
+    let route = message!(Route {
+        r#match: Some(message!(RouteMatch {
             path_specifier: Some(PathSpecifier::Prefix(String::new())),
-            ..RouteMatch::default()
-        }),
-        action: Some(Action::Route(RouteAction {
-            cluster_specifier: Some(ClusterSpecifier::Cluster(name.to_owned())),
-            ..RouteAction::default()
         })),
-        ..Route::default()
-    };
-    let manager = HttpConnectionManager {
-        route_specifier: Some(RouteSpecifier::RouteConfig(RouteConfiguration {
-            virtual_hosts: vec![VirtualHost {
+        action: Some(Action::Route(message!(RouteAction {
+            cluster_specifier: Some(ClusterSpecifier::Cluster(name.to_owned())),
+        }))),
+    });
+    let manager = message!(HttpConnectionManager {
+        route_specifier: Some(RouteSpecifier::RouteConfig(message!(RouteConfiguration {
+            virtual_hosts: vec![message!(VirtualHost {
                 name: "all".to_owned(),
                 domains: vec!["*".to_owned()],
                 routes: vec![route],
-                ..VirtualHost::default()
-            }],
-            ..RouteConfiguration::default()
-        })),
-        http_filters: vec![HttpFilter {
+            })],
+        }))),
+        http_filters: vec![message!(HttpFilter {
             name: "router".to_owned(),
             config_type: Some(ConfigType::TypedConfig(any(&Router::default()))),
-            ..HttpFilter::default()
-        }],
-        ..HttpConnectionManager::default()
-    };
-    let listener = Listener {
+        })],
+    });
+    let listener = message!(Listener {
         name: name.to_owned(),
-        api_listener: Some(ApiListener {
+        api_listener: Some(message!(ApiListener {
             api_listener: Some(any(&manager)),
-        }),
-        ..Listener::default()
-    };
+        })),
+    });
     listener.encode_to_vec()
 }
 
+pub(crate) fn uint32(value: u32) -> UInt32Value {
+    message!(UInt32Value { value })
+}
+
 fn any<M: Name>(message: &M) -> Any {
-    Any {
+    message!(Any {
         type_url: format!("type.googleapis.com/{}", M::full_name()),
         value: message.encode_to_vec(),
-    }
+    })
 }

@@ -10,7 +10,7 @@ use envoy_types::pb::{
 use quorate_model::{Epoch, Revision, SessionId};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::{request::Variant, resources::Kind, transport};
+use crate::{message, request::Variant, resources::Kind, transport};
 
 /// The length after which a response takes no further resource, if it may be partial. gRPC clients accept 4 MiB.
 const FULL_LEN: usize = 1 << 20;
@@ -93,9 +93,11 @@ impl Response {
 
     pub(crate) fn encode(self, variant: Variant, nonce: String) -> Bytes {
         let (version, type_url) = (self.version, self.kind.type_url());
-        let any = |value| Any {
-            type_url: type_url.to_owned(),
-            value,
+        let any = |value| {
+            message!(Any {
+                type_url: type_url.to_owned(),
+                value,
+            })
         };
         let hashes = self.resources.iter();
         let hash = hashes.fold(0, |all, (name, (hash, _))| {
@@ -103,27 +105,24 @@ impl Response {
         });
         let resources = self.resources.into_iter();
         match variant {
-            Variant::StateOfTheWorld => transport::encode(&DiscoveryResponse {
+            Variant::StateOfTheWorld => transport::encode(&message!(DiscoveryResponse {
                 version_info: version.text(hash) + &self.version_suffix,
                 resources: resources.map(|(_, (_, value))| any(value)).collect(),
                 type_url: type_url.to_owned(),
                 nonce,
-                ..DiscoveryResponse::default()
-            }),
-            Variant::Delta => transport::encode(&DeltaDiscoveryResponse {
+            })),
+            Variant::Delta => transport::encode(&message!(DeltaDiscoveryResponse {
                 system_version_info: version.text(hash),
-                resources: (resources.map(|(name, (hash, value))| Resource {
+                resources: (resources.map(|(name, (hash, value))| message!(Resource {
                     name,
                     version: version.text(hash),
                     resource: Some(any(value)),
-                    ..Resource::default()
-                }))
+                })))
                 .collect(),
                 type_url: type_url.to_owned(),
                 removed_resources: self.removed,
                 nonce,
-                ..DeltaDiscoveryResponse::default()
-            }),
+            })),
         }
     }
 }

@@ -38,18 +38,18 @@ pub(super) fn with_defaults(layers: Layers) -> Result<Layers, ConfigError> {
     }
     let mut values = Dict::from([("bootstrap".to_owned(), true.into())]);
     if let Some(address) = loopback_instead_of_all(&settings.listen_client) {
-        values.insert("advertise_client".to_owned(), address.into());
+        values.insert("advertise_client", address);
     }
     let secret_file = (settings.data_dir.as_ref()).map(|directory| Path::new(directory).join(DataDir::SECRET));
     if let Some(file) = secret_file.filter(|file| file.exists()) {
-        values.insert("secret_file".to_owned(), file.to_string_lossy().as_ref().into());
+        values.insert("secret_file", file.to_string_lossy().as_ref());
     }
     values.retain(|key, _| layers.origin(key) == Origin::Default);
     // The image listens on all addresses. No other node can join unless this one advertises one of them.
     if let Some(address) = loopback_instead_of_all(&settings.listen_peer)
         && settings.advertise_peer.is_none()
     {
-        values.insert("listen_peer".to_owned(), address.into());
+        values.insert("listen_peer", address);
     }
     Ok(layers.with_defaults(values))
 }

@@ -50,6 +50,10 @@ mod tests;
 pub const PEER_NAME: &str = "peer.quorate";
 
 fn provider() -> Arc<CryptoProvider> {
+    #[expect(
+        deprecated,
+        reason = "the provider with post-quantum algorithms needs more than a C compiler"
+    )]
     let mut provider = ring::default_provider();
     // Most CPUs have instructions for SHA-256, but not for the SHA-384 of the default suite, on which a handshake
     // spends much of its time. The key exchange has a strength of 128 bits with either suite.

@@ -261,7 +261,7 @@ fn clients_prefer_the_suite_with_sha_256_and_offer_all_others() {
     let config = client_config(&roots(&Authority::new("members")), None).unwrap();
     let suites = &config.crypto_provider().cipher_suites;
     assert_eq!(suites[0].suite(), CipherSuite::TLS13_AES_128_GCM_SHA256);
-    assert_eq!(suites.len(), ring::default_provider().cipher_suites.len());
+    assert_eq!(suites.len(), ring::DEFAULT_CIPHER_SUITES.len());
 }
 
 #[tokio::test]

@@ -1,10 +1,13 @@
 //! Guards keep instances available when most holders of leases fall silent.
 
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 
 use quorate_client::{Client, ClusterResponse, Instances};
 use quorate_model::{Consistency, Filter, GuardScope, Liveness, ResolvedInstance};
-use quorate_tests::{Cluster, LeaseHolders, READY_WITHIN, SETTLED_WITHIN, ensure, eventually, report_figure, service};
+use quorate_tests::{
+    Cluster, LeaseHolders, Process, Proxy, READY_WITHIN, SETTLED_WITHIN, TrafficMode, ensure, eventually,
+    report_figure, service,
+};
 use tokio::time::{Instant, sleep};
 
 const TTL: Duration = Duration::from_secs(2);
@@ -102,4 +105,65 @@ async fn guard_keeps_instances_available_while_most_lease_holders_are_silent() {
         stopped_at.elapsed() >= TTL / 2,
         "leases are renewed every third of the TTL"
     );
+}
+
+/// Starts processes that keep an instance each, and that reach the cluster through `network`.
+fn start_instances(cluster: &Cluster, network: &Proxy, ports: Range<u16>) -> Vec<Process> {
+    let mut processes = Vec::new();
+    for port in ports {
+        let place = format!("--id={port} --address=10.0.0.1 --port={port}");
+        let line = format!(
+            "register web {place} --ttl=5s --keep-alive --endpoints={}",
+            network.address()
+        );
+        processes.push(Process::start(cluster.files(), &port.to_string(), line.split(' ')));
+    }
+    processes
+}
+
+async fn wait_for_counts(cluster: &Cluster, expected: [usize; 2]) {
+    eventually(
+        SETTLED_WITHIN,
+        "the live and the suspect instances are returned",
+        async || {
+            let response = resolve(&cluster.client()).await;
+            let found = [Liveness::Live, Liveness::Suspect].map(|liveness| count(&response, liveness));
+            ensure(found == expected, format!("{found:?}"))
+        },
+    )
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "long: clusters"]
+async fn partition_leaves_a_service_its_minimum_and_empties_no_response() {
+    let cluster = Cluster::start(1).await;
+    let [most, rest] = [(); 2].map(|()| Proxy::start(cluster.member(1).addresses().client));
+    let _most = start_instances(&cluster, &most, 1..10);
+    let _rest = start_instances(&cluster, &rest, 10..11);
+    wait_for_counts(&cluster, [10, 0]).await;
+
+    most.set_both(TrafficMode::BlackHole);
+    wait_for_counts(&cluster, [1, 0]).await;
+    cluster.run_ok(&["service", "set", "web", "--min-available=3"]).await;
+    wait_for_counts(&cluster, [1, 9]).await;
+    cluster.run_ok(&["service", "set", "web", "--min-available=0"]).await;
+    rest.set_both(TrafficMode::BlackHole);
+    wait_for_counts(&cluster, [0, 10]).await;
+}
+
+#[tokio::test]
+#[ignore = "long: clusters"]
+async fn silent_instance_stays_as_long_as_the_outage_of_the_cluster_has_lasted() {
+    let outage = 10 * TTL;
+    let cluster = Cluster::start(1).await;
+    let holders = LeaseHolders::start(&cluster, "web", 1, TTL).await;
+    cluster.kill_all();
+    holders.pause([0]);
+    sleep(outage).await;
+    let started_at = Instant::now();
+    cluster.member(1).start();
+    cluster.member(1).wait_ready().await;
+    wait_for_counts(&cluster, [0, 0]).await;
+    assert!(started_at.elapsed() >= outage, "{:?}", started_at.elapsed());
 }

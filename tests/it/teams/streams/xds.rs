@@ -2,6 +2,7 @@
 
 use bytes::Buf as _;
 use envoy_types::pb::envoy::service::discovery::v3::DiscoveryRequest;
+use quorate_xds::message;
 
 use super::*;
 use crate::{
@@ -12,12 +13,11 @@ use crate::{
 const ADS: &str = "POST /envoy.service.discovery.v3.AggregatedDiscoveryService/StreamAggregatedResources";
 
 fn endpoints_request(resource_names: Vec<String>) -> DiscoveryRequest {
-    DiscoveryRequest {
+    message!(DiscoveryRequest {
         node: Some(node("proxy", &[])),
         type_url: ENDPOINTS.to_owned(),
         resource_names,
-        ..Default::default()
-    }
+    })
 }
 
 /// Names without endpoints.

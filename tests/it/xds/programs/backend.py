@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 import signal
 import sys
-from typing import Callable
+from collections.abc import Callable
 
 # The time that a request takes, so that some are running at any time.
 WORK_SECONDS = 0.002
@@ -70,7 +70,7 @@ class Backend:
                 self.respond(writer, http_response)
             await reader.readuntil(b"SM\r\n\r\n")
             await self.serve_grpc(reader, writer)
-        except (asyncio.IncompleteReadError, asyncio.CancelledError, OSError):
+        except asyncio.IncompleteReadError, asyncio.CancelledError, OSError:
             writer.close()
 
     async def serve_grpc(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

@@ -56,8 +56,11 @@ impl CallerRegistry {
         if current.await?.value {
             return Ok(());
         }
+        let service = target.service().map_or("*", ServiceName::as_str);
+        let place = format!("{}/{service}", target.namespace());
+        let subject = target.subject();
         let problem = format!(
-            "no instance matches {target}: check the spelling and the namespace, or set the override in advance \
+            "no instance of {place} matches {subject:?}: check the spelling and the namespace, or set the override in advance \
              (`--in-advance`)"
         );
         Err(Error::NoMatch { problem })

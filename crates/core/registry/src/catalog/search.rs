@@ -99,7 +99,8 @@ pub(super) async fn select(
     readable: &ReadableServices,
     is_selected: impl Fn(&Instance) -> bool,
 ) -> Vec<ResolvedInstance> {
-    let (mut found, mut examined) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut examined = 0;
     let mut next = Some(ServiceKey {
         namespace: NamespaceName::lowest(),
         service: ServiceName::lowest(),

@@ -155,7 +155,8 @@ impl<P: PropagationPeers, Q: ConsensusApi, S: WatchSessions> PropagationBarrier<
 
     /// How long the clients of an earlier process of a member can still use the old state.
     fn left_after_restart(&self, member: MemberId, status: &PropagationStatus, bound: Duration) -> Option<Duration> {
-        let (ago, now) = (status.restarted_ago?, self.clock.now());
+        let ago = status.restarted_ago?;
+        let now = self.clock.now();
         let silence = match now.checked_sub(ago) {
             Some(restarted_at) => now.saturating_sub(self.contacts.before_restart(member, restarted_at, TICK)),
             None => ago,

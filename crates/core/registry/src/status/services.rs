@@ -35,7 +35,8 @@ struct Search {
 impl CallerRegistry {
     /// The problems of the services that the caller may read.
     pub(crate) fn service_problems(&self) -> Vec<Problem> {
-        let (state, clock) = (self.shared.consensus.view(), &self.shared.clock);
+        let state = self.shared.consensus.view();
+        let clock = &self.shared.clock;
         let mut search = self
             .shared
             .down_services
@@ -88,7 +89,8 @@ fn find(state: &State) -> Vec<(ServiceKey, String)> {
 
 /// Whether no live instance gets traffic, and one that should has lapsed or failed. Drains and overrides are deliberate.
 fn has_lost_all(state: &State, service: &Service) -> bool {
-    let (states, mut has_failed) = (state.effective_states(service.key()), false);
+    let states = state.effective_states(service.key());
+    let mut has_failed = false;
     for instance in service.instances().filter(|it| !State::is_node_record(it.key())) {
         let effective = states.effective_state(instance);
         if instance.lapse().is_none() && effective.gets_traffic(instance) {

@@ -248,7 +248,6 @@ impl From<&Command> for CommandV1 {
 impl TryFrom<CommandV1> for Command {
     type Error = InvalidValue;
 
-    #[expect(clippy::too_many_lines, reason = "one arm for each command")]
     fn try_from(command: CommandV1) -> Result<Self, InvalidValue> {
         let mutate = |mutation: MutationV1| mutation.try_into().map(Self::Mutate);
         Ok(match command {
@@ -286,18 +285,15 @@ impl TryFrom<CommandV1> for Command {
             CommandV1::ExpireOverrides => Self::ExpireOverrides,
             CommandV1::SetServiceSettings { service, patch, reset } => parse_settings(service, patch, None, reset)?,
             CommandV1::ClaimMember { id, reserved, nonce } => parse_claim(id, reserved, nonce)?,
-            CommandV1::LapseLeases { by, leases } => Self::LapseLeases {
-                by: by.try_into()?,
-                leases: parse_leases(leases),
-            },
-            CommandV1::ReviveLeases { by, leases } => Self::ReviveLeases {
-                by: by.try_into()?,
-                leases: parse_leases(leases),
-            },
-            CommandV1::LapseRestoredLeases(by, leases) => Self::LapseRestoredLeases {
-                by: by.try_into()?,
-                leases: parse_leases(leases),
-            },
+            CommandV1::LapseLeases { by, leases } => {
+                finding(by, leases, |by, leases| Self::LapseLeases { by, leases })?
+            }
+            CommandV1::ReviveLeases { by, leases } => {
+                finding(by, leases, |by, leases| Self::ReviveLeases { by, leases })?
+            }
+            CommandV1::LapseRestoredLeases(by, leases) => {
+                finding(by, leases, |by, leases| Self::LapseRestoredLeases { by, leases })?
+            }
             CommandV1::RecordClientBound(seconds) => Self::RecordUse(crate::RecordedUse::ClientBound(seconds)),
             CommandV1::RecordXdsUse => Self::RecordUse(crate::RecordedUse::Xds),
             CommandV1::RecordMirrorUse(mirror, exists) => mirror.into_command(exists)?,
@@ -439,6 +435,15 @@ fn parse_raise_guard(scope: GuardScopeV1, lasts_ms: u64) -> Result<Command, Inva
 
 fn leases_v1(leases: &[(LeaseId, Revision)]) -> Vec<(u64, u64)> {
     leases.iter().map(|(id, since)| (id.get(), since.get())).collect()
+}
+
+/// Parses what a leader has found out about leases.
+fn finding(
+    by: LeadershipV1,
+    leases: Vec<(u64, u64)>,
+    command: fn(Leadership, Vec<(LeaseId, Revision)>) -> Command,
+) -> Result<Command, InvalidValue> {
+    Ok(command(by.try_into()?, parse_leases(leases)))
 }
 
 fn parse_leases(leases: Vec<(u64, u64)>) -> Vec<(LeaseId, Revision)> {

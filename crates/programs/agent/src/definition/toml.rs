@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use toml_edit::{ImDocument, Item, TableLike};
+use toml_edit::{Document, Item, TableLike};
 
 use super::{
     Problem,
@@ -21,7 +21,7 @@ pub(super) fn parse(text: &str) -> Result<Node, Problem> {
         return Err(Problem::of_file(problem));
     }
     let lines = Lines(text.match_indices('\n').map(|(offset, _)| offset).collect());
-    let document = ImDocument::parse(text).map_err(|error| {
+    let document = Document::parse(text).map_err(|error| {
         let message = error.message().trim().replace('\n', ": ");
         Problem::at(lines.of(error.span(), 1), format!("invalid TOML: {message}"))
     })?;

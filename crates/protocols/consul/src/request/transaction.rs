@@ -183,7 +183,9 @@ fn bytes(value: Option<Json>) -> Result<Vec<u8>, Refusal> {
             }
             let mut decoded = BASE64.decode(&text).map_err(|error| {
                 let position = match error {
-                    DecodeError::InvalidByte(position, _) | DecodeError::InvalidLastSymbol(position, _) => position,
+                    DecodeError::InvalidByte(position, _) | DecodeError::InvalidLastSymbol { offset: position, .. } => {
+                        position
+                    }
                     DecodeError::InvalidLength(_) | DecodeError::InvalidPadding => text.len() / 4 * 4,
                 };
                 Refusal::malformed(format!("illegal base64 data at input byte {position}"))

@@ -4,6 +4,7 @@
 //! has an id, from which the client resumes on any member: it sends the last one as `Last-Event-ID`.
 
 mod recent;
+pub(super) mod sessions;
 
 use std::time::Duration;
 
@@ -36,6 +37,7 @@ use super::{
 };
 use crate::grpc::Method;
 use recent::Event;
+use sessions::{OpenSession, Requests};
 
 pub(super) use recent::RecentEvents;
 
@@ -60,7 +62,8 @@ pub(super) const OPEN_FIELDS: [&str; 3] = ["clientId", "sessionId", "progressInt
 /// A watch that sends its messages as events.
 struct EventStream {
     messages: Messages,
-    requests: mpsc::Sender<Vec<u8>>,
+    requests: Requests,
+    _session: Option<OpenSession>,
     is_of_keys: bool,
     /// The revision to acknowledge as soon as its event has been sent.
     sent: Option<u64>,
@@ -77,20 +80,22 @@ pub(super) async fn events(
     mut fields: Map<String, Json>,
 ) -> Result<Response, Failure> {
     add_resume_point(&http.head.headers, &mut fields)?;
+    let (sender, receiver) = mpsc::channel(ACKNOWLEDGEMENTS_MAX);
+    let session = http.shared.watch_sessions.open(http, &fields, &sender);
     let requests = if is_of_keys {
         let start = json::typed("WatchKeysRequest.Start", fields)?;
         vec![key_request(watch_keys_request::Request::Start(start))]
     } else {
         service_requests(fields)?
     };
-    let (sender, receiver) = mpsc::channel(ACKNOWLEDGEMENTS_MAX);
     let later = stream::unfold(receiver, |mut receiver| async move {
-        Some((receiver.recv().await?, receiver))
+        Some((receiver.recv().await??, receiver))
     });
     let requests = stream::iter(requests).chain(later);
     let mut events = EventStream {
         messages: http.rpc.open(method, requests).await?,
         requests: sender,
+        _session: session,
         is_of_keys,
         sent: None,
         deferred: None,
@@ -218,7 +223,7 @@ impl EventStream {
                     }))
                 };
                 // If the channel is full, a later one includes it.
-                let _full = events.requests.try_send(acknowledge);
+                let _full = events.requests.try_send(Some(acknowledge));
             }
             let message = match events.deferred.take() {
                 Some(message) => Ok(Some(message)),

@@ -44,7 +44,7 @@ const EFFECTS = {
   Enable: ["Clients call it again while its checks pass and no override disables it.", "enabled"],
 };
 
-/** @param {keyof EFFECTS} verb @param {Instance} instance */
+/** @param {keyof typeof EFFECTS} verb @param {Instance} instance */
 export function setAvailability(verb, { namespace: space, service, id }) {
   const [effect, availability] = EFFECTS[verb];
   return ask({
@@ -81,7 +81,7 @@ function hostResult(response) {
   return remarks.filter(Boolean).join(" ");
 }
 
-/** @param {keyof EFFECTS} verb @param {string} address */
+/** @param {keyof typeof EFFECTS} verb @param {string} address */
 export function setHostAvailability(verb, address) {
   const [effect, availability] = EFFECTS[verb];
   return ask({

@@ -33,7 +33,7 @@ const keyOf = (target) => `${target.service} ${overrideEffect({ target, weight: 
 /** Reads the override of a target linearizably. @param {OverrideTarget} target @returns {Promise<Override | undefined>} */
 async function latest(target) {
   const params = { namespace: target.namespace, service: target.service, consistency: "linearizable" };
-  for (let pageToken = ""; ; ) {
+  for (let pageToken = ""; ;) {
     const page = await readNow("overrides", { ...params, pageToken });
     const found = [...page.overrides, ...page.versionOverrides].find((it) => keyOf(it.target) === keyOf(target));
     pageToken = page.nextPageToken;

@@ -36,7 +36,7 @@ export function compareLines(old, now) {
       common[at] = left[i] === right[j] ? common[at + width + 1] + 1 : Math.max(common[at + width], common[at + 1]);
     }
   }
-  for (let i = 0, j = 0; i < left.length || j < right.length; ) {
+  for (let i = 0, j = 0; i < left.length || j < right.length;) {
     if (isSmall && left[i] === right[j]) {
       add(" ", left[i++]);
       j += 1;

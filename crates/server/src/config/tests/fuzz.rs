@@ -1,6 +1,6 @@
 //! Fuzz tests of configuration files and environment variables.
 
-use std::{ffi::OsStr, fs, os::unix::ffi::OsStrExt as _};
+use std::{ffi::OsStr, fs};
 
 use proptest::{prelude::*, sample::subsequence};
 use quorate_fuzz::Fuzz;

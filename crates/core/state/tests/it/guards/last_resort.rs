@@ -1,7 +1,7 @@
 //! From feature level 5 on, the instances of an automatic guard are the last resort of their service.
 
 use quorate_model::{FeatureLevel, GuardScope, LeaseId, Liveness, Revision};
-use quorate_state::Command;
+use quorate_state::{Command, QuotaLimits};
 
 use super::Fleet;
 use crate::{
@@ -47,6 +47,33 @@ fn guard_of_an_operator_returns_all_instances_beside_an_automatic_one() {
         fleet.lapse(1_000, 0..5);
         assert_eq!(fleet.resolvable_count(), 10);
     }
+}
+
+#[test]
+fn live_node_does_not_replace_the_guarded_records_of_other_nodes() {
+    let mut fleet = Fleet::at_level(5, 0);
+    fleet.add("consul", "nodes", "", 6);
+    fleet.lapse(1_000, 0..5);
+    assert_eq!(fleet.liveness(0), Liveness::Suspect);
+}
+
+#[test]
+fn lapsed_instance_of_another_namespace_gives_way_in_a_shared_quota() {
+    let mut fleet = Fleet::at_level(5, 0);
+    fleet.add("a", "web", "", 1);
+    fleet.add("ci-1", "web", "", 1);
+    fleet.lapse(1_000, 0..2);
+    let limits = QuotaLimits {
+        instances: Some(1),
+        ..QuotaLimits::default()
+    };
+    fleet.node.apply(&Command::SetQuota("ci-*/*".parse().unwrap(), limits));
+    fleet.add("ci-2", "web", "", 1);
+    let exists = |(key, _): &(_, _)| fleet.node.state.instance(key).is_some();
+    assert_eq!(
+        fleet.members.iter().map(exists).collect::<Vec<_>>(),
+        [true, false, true]
+    );
 }
 
 #[test]

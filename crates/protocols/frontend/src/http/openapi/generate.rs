@@ -108,6 +108,7 @@ fn document() -> Json {
         "responses": with_error(&targets),
     });
     paths.insert("/v1/sd/prometheus".to_owned(), json!({ "get": operation }));
+    paths.insert(crate::http::watch::sessions::PATH.to_owned(), end_of_session());
     let mut schemas = schemas.into_json();
     schemas["Error"] = json!({
         "type": "object",
@@ -138,6 +139,15 @@ fn probe(path: &str, about: &str) -> Json {
         responses["503"] = json!({ "description": "It does not.", "content": text });
     }
     json!({ "get": { "operationId": path.trim_start_matches('/'), "tags": ["health"], "summary": about, "responses": responses } })
+}
+
+fn end_of_session() -> Json {
+    let id = json!({ "name": "sessionId", "in": "path", "required": true, "schema": { "type": "string" } });
+    let content = json!({ "application/json": { "schema": { "type": "object" } } });
+    json!({ "delete": {
+        "operationId": "endWatchSession", "tags": ["Watches"], "parameters": [id], "responses": with_error(&content),
+        "summary": "Ends an open watch at this member, so that writes no longer wait for its client",
+    } })
 }
 
 fn operation(route: &Route, path: &str, method: &MethodDescriptor, schemas: &mut Schemas) -> Json {

@@ -2,7 +2,6 @@
 
 use std::{future::ready, sync::Mutex};
 
-use futures::FutureExt as _;
 use tokio::{
     sync::mpsc,
     task::unconstrained,
