@@ -48,7 +48,7 @@ pub(crate) async fn election() {
     let cluster = Cluster::start(3).await;
     let none = first_writes(&cluster).await;
     // These leases are not renewed, and must not lapse meanwhile.
-    grant(&cluster, count, Duration::from_secs(24 * 3_600)).await;
+    grant(&cluster, count, Duration::from_hours(24)).await;
     cluster.converge(LONG).await;
     let many = first_writes(&cluster).await;
     report_figure(format!(

@@ -4,8 +4,6 @@
 //! $ cargo bench -p quorate-tests -- NAME…
 //! ```
 
-#![expect(clippy::unwrap_used, reason = "a measurement fails by panicking")]
-
 mod catalog;
 mod consul;
 mod eureka;
@@ -29,7 +27,7 @@ use quorate_tests::Member;
 use tonic::transport::Channel;
 
 /// Longer than any step takes on a slow machine.
-const LONG: Duration = Duration::from_secs(900);
+const LONG: Duration = Duration::from_mins(15);
 
 type Measurement = fn() -> LocalBoxFuture<'static, ()>;
 

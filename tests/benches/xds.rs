@@ -167,7 +167,7 @@ async fn follow(channel: Channel, is_delta: bool, names: Vec<String>, arrived: U
     let mut ads = Ads::new(channel, is_delta, node, None);
     ads.subscribe(ENDPOINTS, &names);
     while let Ok(update) = ads.try_next().await {
-        assert!(!update.assignments().is_empty());
+        assert_ne!(update.assignments(), []);
         arrived.send(Instant::now()).unwrap();
         ads.reply(&update, None);
     }

@@ -1,7 +1,5 @@
 //! Programs that know nothing of Quorate: `run`, `agent` and `watch --exec`, with real processes.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 mod denial;
 mod directory;
 mod exec;

@@ -1,7 +1,5 @@
 //! The Consul API of real members.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 mod blocking;
 mod checks;
 pub(crate) mod comparison;

@@ -1,7 +1,5 @@
 //! The DNS server of real members, with queries over real sockets.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 mod connections;
 mod floods;
 mod lag;

@@ -1,7 +1,5 @@
 //! The Eureka API of real members.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 mod bad_input;
 mod members;
 mod other_apis;

@@ -1,7 +1,5 @@
 //! Mirrors between clusters, and between Quorate and Consul.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 mod command;
 mod drains;
 mod failover;

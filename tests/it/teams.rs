@@ -5,8 +5,6 @@
 //!
 //! `TEAMS_PHASES=xds,audit` runs only these of the [`PHASES`]. Each has a member of its own.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 mod connection;
 mod costly_writes;
 mod discovery;

@@ -1,7 +1,5 @@
 //! The timeline on real members: an incident, faults of its files, followers, and upgrades.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 mod files;
 mod follow;
 mod incident;

@@ -3,8 +3,6 @@
 //! A case is a service with two instances: the subject, and a healthy companion. `case` has the expected result,
 //! `writers` registers the instances, and `readers` asks each API.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 mod case;
 mod export;
 mod governance;

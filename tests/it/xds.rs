@@ -1,7 +1,5 @@
 //! The xDS protocol, with a client that can stall and reject. `programs` has the real clients.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 pub(crate) mod client;
 mod host_names;
 mod outage;

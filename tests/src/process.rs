@@ -135,9 +135,12 @@ impl Process {
     }
 
     /// Prints the end of a log.
-    #[expect(
-        clippy::print_stderr,
-        reason = "the test runner captures it and shows it with the failed test"
+    #[cfg_attr(
+        not(test),
+        expect(
+            clippy::print_stderr,
+            reason = "the test runner captures it and shows it with the failed test"
+        )
     )]
     pub(crate) fn show_log(log: &Path) {
         let text = read(log);

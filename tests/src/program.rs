@@ -34,7 +34,10 @@ impl Program {
 }
 
 impl Drop for Program {
-    #[expect(clippy::print_stderr, reason = "the test runner shows it with the failed test")]
+    #[cfg_attr(
+        not(test),
+        expect(clippy::print_stderr, reason = "the test runner shows it with the failed test")
+    )]
     fn drop(&mut self) {
         if !std::thread::panicking() {
             return;

@@ -185,7 +185,7 @@ fn port_in_use_is_reported_before_the_start() {
         stderr.contains(&port.to_string()) && stderr.contains("--base-port"),
         "{stderr}"
     );
-    assert!(output.stdout.is_empty());
+    assert_eq!(output.stdout, [0_u8; 0]);
 }
 
 #[test]

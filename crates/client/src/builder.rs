@@ -26,7 +26,7 @@ pub const DEADLINE_DEFAULT: Duration = Duration::from_secs(5);
 pub const CONNECT_TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);
 
 /// The longest deadline and connect timeout. Prevents overflows of the clock.
-pub const DEADLINE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+pub const DEADLINE_MAX: Duration = Duration::from_hours(24);
 
 /// The default interval between progress markers of a watch. If a member sends nothing for 2.5 intervals, the client
 /// watches through another one.

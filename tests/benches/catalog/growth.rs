@@ -95,7 +95,7 @@ async fn list_page(cluster: &Cluster, len: usize) -> Duration {
     request.page_size = PAGE_SIZE;
     mean_time(async || {
         let listed = registry.list_instances(request.clone()).await.unwrap().into_inner();
-        assert!(!listed.instances.is_empty());
+        assert_ne!(listed.instances, []);
     })
     .await
 }

@@ -512,7 +512,7 @@ async fn instance_is_unchanged_by_a_second_agent_and_a_restart_and_leaves_at_a_s
     wait_for_states(&cluster, &["web passing enabled", "z passing enabled"]).await;
     assert_eq!(instances(&cluster).await.unwrap()[0].modify_revision(), before);
     stop(second).await;
-    assert!(states(&cluster).await.unwrap().is_empty());
+    assert_eq!(states(&cluster).await.unwrap(), [""; 0]);
 }
 
 #[tokio::test]

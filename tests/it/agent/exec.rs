@@ -27,7 +27,7 @@ async fn changes_during_a_run_are_combined_and_acknowledged_after_a_success() {
         fs::rename(gate.with_extension("new"), &gate).unwrap();
     };
     let watch = start(&cluster, "watch", "watch web", &["--exec", &script]);
-    assert!(ids(&line(&watch, 0).await).is_empty());
+    assert_eq!(ids(&line(&watch, 0).await), [""; 0]);
     for name in ["a", "b", "c"] {
         let (client, options) = (cluster.client(), registration(parts(80)));
         client.register(&service("web"), &id(name), options).await.unwrap();

@@ -75,7 +75,7 @@ async fn agent_does_not_use_a_foreign_lease_with_its_incarnation_and_another_ttl
     stop(first).await;
     let options = LeaseOptions {
         owner: holder.owner,
-        ttl: Duration::from_secs(86_400).try_into().unwrap(),
+        ttl: Duration::from_hours(24).try_into().unwrap(),
         remove_after: None,
     };
     let client = cluster.client();

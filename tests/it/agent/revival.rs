@@ -168,7 +168,7 @@ async fn service_that_loses_its_check_to_a_wrong_id_is_critical_with_the_reason(
     let wait_for_checks = async |count: usize, output: &str| {
         eventually(SETTLED_WITHIN, output, async || {
             let found = instances(&host.cluster).await?;
-            let states = found.first().map(|it| it.instance.check_states()).unwrap_or_default();
+            let states = found.first().map_or_default(|it| it.instance.check_states());
             let has_output = states.iter().any(|it| it.output.as_str().contains(output));
             ensure(states.len() == count && has_output, format!("{states:?}"))
         })

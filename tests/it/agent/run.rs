@@ -65,7 +65,7 @@ async fn stop_signal_reaches_the_command_after_watchers_have_seen_the_drain() {
     watcher.close().await;
     assert_eq!(line(&wrapper, 3).await, "stop");
     assert_eq!(wrapper.wait_for_exit(SETTLED_WITHIN).await.code(), Some(7));
-    assert!(states(&cluster).await.unwrap().is_empty());
+    assert_eq!(states(&cluster).await.unwrap(), [""; 0]);
 }
 
 #[tokio::test]
@@ -105,7 +105,7 @@ async fn second_signal_skips_the_delay_and_the_wrapper_ends_like_its_command() {
     wrapper.signal(Signal::TERM);
     let status = wrapper.wait_for_exit(SETTLED_WITHIN).await;
     assert_eq!(status.signal(), Some(Signal::TERM.as_raw()));
-    assert!(states(&cluster).await.unwrap().is_empty());
+    assert_eq!(states(&cluster).await.unwrap(), [""; 0]);
     for (script, code) in [("exit 0", 0), ("exit 42", 42), ("exec /nowhere", 127)] {
         let mut wrapper = start(
             &cluster,
@@ -129,7 +129,7 @@ async fn crashed_command_is_deregistered_without_waiting_for_its_ttl() {
     rustix::process::kill_process(command, Signal::KILL).unwrap();
     let status = wrapper.wait_for_exit(SETTLED_WITHIN).await;
     assert_eq!(status.signal(), Some(Signal::KILL.as_raw()));
-    assert!(states(&cluster).await.unwrap().is_empty());
+    assert_eq!(states(&cluster).await.unwrap(), [""; 0]);
     wait_for_end(child).await;
 }
 
@@ -189,7 +189,7 @@ async fn port_of_an_earlier_process_does_not_count_as_ready() {
     let earlier = listen(&host);
     let (wrapper, _) = wrap(&cluster, &host, "web", "", SERVER).await;
     wait_for_log(&wrapper, "another process has listened").await;
-    assert!(states(&cluster).await.unwrap().is_empty());
+    assert_eq!(states(&cluster).await.unwrap(), [""; 0]);
     drop(earlier);
     let _listener = listen(&host);
     wait_for_states(&cluster, ENABLED).await;

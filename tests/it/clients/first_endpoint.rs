@@ -1,7 +1,5 @@
 //! The command line and the clients for Rust and Python, when their first endpoint is a sick member.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::{fs, time::Duration};
 
 use quorate_client::{

@@ -1,7 +1,5 @@
 //! Commands on a service that has copies, and the rules for mirrors.
 
-#![expect(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
-
 use quorate_client::model::CopyChange;
 use quorate_model::{InstanceSpec, Origin};
 use quorate_tests::{Cluster, Finished, id, parts, service};

@@ -1,7 +1,5 @@
 //! Commands across services and namespaces.
 
-#![expect(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
-
 use quorate_client::Write;
 use quorate_model::InstanceSearch;
 use quorate_tests::{Cluster, SETTLED_WITHIN, ensure, eventually, id, parts, registration, service};

@@ -163,7 +163,7 @@ async fn member_without_a_quorum_ends_its_queries_and_serves_only_stale_reads() 
     cluster.member(2).wait_ready().await;
     let same_host = api(&cluster, 1).with_source([127, 0, 0, 71]);
     put_ok(&same_host, "/v1/agent/service/deregister/web", "").await;
-    assert!(passing(&follower, "web").await.is_empty());
+    assert_eq!(passing(&follower, "web").await, [""; 0]);
 }
 
 #[tokio::test]

@@ -92,5 +92,5 @@ async fn long_id_and_address_are_returned_as_they_were_sent() {
         assert_eq!(api.get("/v1/agent/services").await.ok()[&id]["Address"], address);
     }
     put_ok(&api, &format!("/v1/agent/service/deregister/{id}"), "").await;
-    assert!(passing(&api, "web").await.is_empty());
+    assert_eq!(passing(&api, "web").await, [""; 0]);
 }

@@ -239,7 +239,7 @@ async fn bad_input_is_refused_and_changes_nothing() {
         assert!(is_expected, "{method} {target}: {} {found}", reply.status);
     }
     let after = api.get("/v1/kv/?recurse").await;
-    assert!((index(&after), &after.body) == (index(&before), &before.body));
+    assert_eq!((index(&after), &after.body), (index(&before), &before.body));
     assert!(api.get("/v1/kv/a?raw").await.body == largest);
 }
 

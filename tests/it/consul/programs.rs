@@ -3,8 +3,6 @@
 //! These programs know one address. Each test runs them on two hosts: one uses a member directly, and the other through
 //! a balancer. All of them have a token with the fewest rules that they need.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 mod balancer;
 mod export;
 mod host;

@@ -33,7 +33,7 @@ async fn same_id_on_two_hosts_is_two_instances_through_all_members() {
     assert_eq!(found(1).await, ["127.0.0.71:83"]);
     put_ok(&client(71, 2), "/v1/agent/check/pass/alive", "").await;
     put_ok(&client(71, 2), deregister, "").await;
-    assert!(found(3).await.is_empty());
+    assert_eq!(found(3).await, [""; 0]);
 }
 
 #[tokio::test]

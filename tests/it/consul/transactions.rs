@@ -88,5 +88,5 @@ async fn refused_transaction_names_all_failed_operations_and_changes_nothing() {
         let found = put(&api, TXN, operations).await;
         assert!(found.0 == status && found.1.contains(text), "{text}: {found:?}");
     }
-    assert!(api.get("/v1/kv/?recurse").await.ok() == json!([before]));
+    assert_eq!(api.get("/v1/kv/?recurse").await.ok(), json!([before]));
 }

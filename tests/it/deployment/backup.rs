@@ -1,7 +1,5 @@
 //! Snapshots of a running cluster, and new clusters that are restored from them.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::{fs, path::Path, time::Duration};
 
 use futures::{StreamExt as _, stream};

@@ -1,8 +1,6 @@
 //! The compose file: its services run without a container engine, with directories as volumes and loopback addresses
 //! as host names.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::{ffi::OsStr, fs, path::PathBuf};
 
 use quorate_tests::{Finished, Loopback, Process, READY_WITHIN, ensure, eventually, run, run_with};

@@ -1,8 +1,6 @@
 //! The container image: the steps of the Dockerfile are executed without a container engine, and its command is started
 //! on new volumes.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::{ffi::OsStr, fs, os::unix::fs::PermissionsExt as _, path::Path, process::Command};
 
 use quorate_tests::{

@@ -5,8 +5,6 @@
 //! directories that `debootstrap` has created. With `QUORATE_TEST_PACKAGES=existing`, they use the packages
 //! in `target/packages` instead of making some with the binary under test.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::{
     env, fs,
     os::unix::fs::PermissionsExt as _,

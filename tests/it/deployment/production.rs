@@ -4,8 +4,6 @@
 //! The hosts have the real package, users, file permissions and `sudo`. The scripts in `production` stand in for
 //! `systemctl` and `scp`.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 mod host;
 
 use std::{fs, os::unix::fs::PermissionsExt as _};

@@ -1,7 +1,5 @@
 //! Scheduled snapshots, and the restore drill of the manual with one of them.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::{ffi::OsStr, fs, path::Path, process::Command, time::Duration};
 
 use quorate_model::envelope::{self, Kind};

@@ -3,8 +3,6 @@
 //! They connect only to the members, at loopback addresses: their data center is not Amazon, they have their own address
 //! and host name, and Prometheus scrapes only itself.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 mod clients;
 mod failures;
 mod odd_input;

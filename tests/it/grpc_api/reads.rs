@@ -137,12 +137,12 @@ async fn resolve_filters_by_health_and_availability() {
     };
     assert_eq!(found(healthy(Health::Passing, Include::Available)).await, ["w0"]);
     assert_eq!(found(healthy(Health::Passing, Include::All)).await, ["w0", "w1", "w2"]);
-    assert!(found(healthy(Health::Critical, Include::All)).await.is_empty());
+    assert_eq!(found(healthy(Health::Critical, Include::All)).await, [""; 0]);
     let both = Filter {
         availability: AvailabilitySet::default().with(Availability::Draining),
         ..healthy(Health::Warning, Include::All)
     };
-    assert!(found(both).await.is_empty());
+    assert_eq!(found(both).await, [""; 0]);
 }
 
 #[tokio::test]

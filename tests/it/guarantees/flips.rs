@@ -4,8 +4,6 @@
 //! A worker process, which runs this test binary, opens one copy after the other as a node does, and reads all data. As
 //! in a node, a panic in a storage thread ends the process. The next worker then continues with the next copy.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::{
     env,
     fmt::Write as _,
@@ -321,7 +319,7 @@ fn worker() {
         read(&copied).expect("the undamaged copy opens")
     };
     let older = older_snapshot(&pristine, &home);
-    for flip in number(FROM).. {
+    for flip in number(FROM)..=u64::MAX {
         let path = home.join(flip.to_string());
         copy(&pristine, &path);
         let mut rng = SmallRng::seed_from_u64(number(SEED).wrapping_add(flip));

@@ -1,7 +1,5 @@
 //! A full disk: the cluster becomes read-only, loses nothing, and recovers when there is space again.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::{fs, os::unix::fs::symlink, time::Duration};
 
 use quorate_client::{Client, Error};

@@ -3,8 +3,6 @@
 //! Each scenario runs with three and with five members and default settings. Its fault stays until the end, while
 //! clients write, renew leases and hold locks. The bounds are promises: `QUORATE_TEST_PATIENCE` does not extend them.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 mod can_stop;
 mod clients;
 mod testbed;

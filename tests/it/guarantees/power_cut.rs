@@ -4,8 +4,6 @@
 //! Each member has its data on an ext4 file system of its own, which is shut down without writing anything back. This
 //! requires root. `docs/testing.md` has the command for a hundred cuts.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::{
     env,
     fs::{self, File},
@@ -53,7 +51,7 @@ async fn acknowledged_writes_survive_a_power_cut_of_all_disks() {
     let seed = seed();
     let evidence = RunResults::begin("power-cut", COMMAND, seed);
     let seed = evidence.as_ref().map_or(seed, RunResults::seed);
-    let mut tally = evidence.as_ref().map(Tally::from_previous_run).unwrap_or_default();
+    let mut tally = evidence.as_ref().map_or_default(Tally::from_previous_run);
     while tally.cuts < cuts {
         let disks: Result<Vec<_>, _> = (0..MEMBERS).map(|_| PowerDisk::make(DISK_MIB)).collect();
         let disks = match disks {

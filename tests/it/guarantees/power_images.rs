@@ -5,8 +5,6 @@
 //! their logs. The recorder and the disk model are those of the storage crate's own test, which documents them; they
 //! need `cc`, which linking needs anyway, and no root.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::{
     env, fs,
     path::{Path, PathBuf},

@@ -1,7 +1,5 @@
 //! Clients that close their side of the connection after the request, and clients that disconnect.
 
-#![expect(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
-
 use std::time::Duration;
 
 use quorate_tests::{Cluster, READY_WITHIN, ensure, eventually};

@@ -1,7 +1,5 @@
 //! Calls of the generated gRPC clients for keys and locks.
 
-#![expect(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
-
 use bytes::Bytes;
 use quorate_proto::registry::{
     self as pb,

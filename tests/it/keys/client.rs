@@ -1,7 +1,5 @@
 //! Keys, watches and locks through the Rust client.
 
-#![expect(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
-
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex},

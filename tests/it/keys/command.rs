@@ -246,7 +246,7 @@ async fn import_is_one_transaction_if_it_fits_and_export_returns_the_same_keys()
         let entries = listed["entries"].as_array().unwrap();
         let revisions = entries.chunk_by(|a, b| a["revision"] == b["revision"]);
         assert_eq!((entries.len(), revisions.count()), (count, transactions));
-        assert!(json(&cluster, &format!("key export k/ -n {namespace}")).await == elements);
+        assert_eq!(json(&cluster, &format!("key export k/ -n {namespace}")).await, elements);
     }
     let path = file(
         &cluster,

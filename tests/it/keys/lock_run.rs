@@ -122,7 +122,7 @@ async fn exit_code_of_the_command_is_returned_and_the_lock_released() {
     )
     .await;
     missing.exited_with(127).assert_stderr_line(&["/nowhere"]);
-    assert!(runner.locks().await.is_empty());
+    assert_eq!(runner.locks().await.len(), 0);
     cluster.run(&["lock", "break", "job"]).await.exited_with(3);
 }
 

@@ -1,7 +1,5 @@
 //! Members have names, which tables and messages show, and commands accept.
 
-#![expect(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
-
 use quorate_tests::{Cluster, READY_WITHIN, ensure, eventually};
 use serde_json::Value;
 

@@ -33,7 +33,7 @@ fn every_alert_is_tested_and_has_a_runbook() {
         .iter()
         .flat_map(|group| group["rules"].as_array().expect("a list of rules"))
         .collect();
-    assert!(!alerts.is_empty());
+    assert_ne!(alerts.len(), 0);
     for alert in alerts {
         let name = alert["alert"].as_str().expect("alerts have names");
         assert!(tests.text.contains(name), "{name} has no test");

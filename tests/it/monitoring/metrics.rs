@@ -1,7 +1,5 @@
 //! Metrics of real members, scraped by HTTP/1.1.
 
-#![expect(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
-
 use quorate_tests::{Cluster, Member, READY_WITHIN, eventually};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},

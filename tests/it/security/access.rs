@@ -1,7 +1,5 @@
 //! Access control of running clusters.
 
-#![expect(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
-
 mod callers;
 mod consul_clients;
 mod consul_keys;

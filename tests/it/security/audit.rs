@@ -1,7 +1,5 @@
 //! The audit file of a real member.
 
-#![expect(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
-
 use std::{
     collections::BTreeSet,
     fs,

@@ -1,7 +1,5 @@
 //! The gateway of real members: no caller occupies a member or touches the services of others, in any protocol.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 mod browsers;
 mod check_secrets;
 mod consul_rights;

@@ -1,7 +1,5 @@
 //! Clusters that are closed by default: the cluster secret, credentials files, and open access as a choice.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 mod under_load;
 
 use std::{fs, path::Path};

@@ -1,7 +1,5 @@
 //! The shares of callers in the limits of a member, with callers that have tokens.
 
-#![expect(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
-
 use std::time::Duration;
 
 use quorate_proto::{
@@ -98,7 +96,7 @@ async fn caller_with_its_share_of_streams_is_refused_while_another_is_served() {
 /// Sends requests one after the other.
 async fn flood(channel: Channel, token: String, number: usize) {
     let mut registry = RegistryClient::new(channel);
-    for round in 0_u64.. {
+    for round in 0_u64..=u64::MAX {
         let service = "flood".to_owned();
         if number.is_multiple_of(2) {
             let request = pb::ResolveRequest {

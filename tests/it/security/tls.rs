@@ -1,7 +1,5 @@
 //! TLS between real processes: on the client port and on the peer port.
 
-#![expect(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
-
 use std::path::PathBuf;
 
 use quorate_client::{Client, SecurityStatus, TlsMode, TlsOptions};
@@ -126,7 +124,7 @@ async fn cluster_with_required_tls_works_and_refuses_members_without_a_valid_cer
     let modes = [security.client.mode, security.peer.mode];
     assert_eq!(modes, [TlsMode::Required; 2]);
     assert!(security.client.certificate_expires.is_some() && security.client.problem.is_none());
-    assert!(security.plain_text_peers.is_empty());
+    assert_eq!(security.plain_text_peers, []);
 
     // Plain text is refused with the cause.
     let error = members[0].status().await.unwrap_err().to_string();

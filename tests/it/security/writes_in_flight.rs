@@ -1,7 +1,5 @@
 //! The limit of writes in flight, at a complete node with a slow disk in simulated time.
 
-#![expect(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
-
 #[path = "../../allocations/memory_network.rs"]
 mod memory_network;
 

@@ -1,7 +1,5 @@
 //! Copies, origins and failover in DNS, xDS, and the APIs of Consul and Eureka.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use futures::future::join_all;
 use hickory_proto::{op::ResponseCode, rr::RecordType};
 use quorate_client::model::{CopyChange, Endpoint, InstanceSpec, Metadata, Origin, SpecParts, Weight};

@@ -1,7 +1,5 @@
 //! Governance on real members: minimums, callers, timelines, metrics of services, and overrides of versions.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 mod callers;
 mod members;
 mod metrics;

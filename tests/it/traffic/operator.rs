@@ -1,7 +1,5 @@
 //! Settings of services, and overrides, which outlast the instances that they apply to.
 
-#![expect(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
-
 use std::time::Duration;
 
 use futures::StreamExt as _;

@@ -1,7 +1,5 @@
 //! Commands and long-running programs while the members have another version.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::{
     fs,
     path::{Path, PathBuf},

@@ -2,8 +2,6 @@
 //!
 //! The data is in `tests/releases`.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::{
     fs,
     net::{Ipv4Addr, SocketAddr, TcpListener},

@@ -1,7 +1,5 @@
 //! Rolling upgrades from the binary of each [`Release`] under load, and raising the feature level after them.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use futures::{StreamExt as _, stream};
 use quorate_client::{Error, Reason};
 use quorate_model::FeatureLevel;

@@ -1,7 +1,5 @@
 //! xDS with real clients: Envoy and gRPC libraries, configured by the files that `quorate xds bootstrap` writes.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 mod access;
 mod distribution;
 mod drains;

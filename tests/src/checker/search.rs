@@ -136,8 +136,7 @@ impl Search {
     /// Required events that can be next.
     fn next_required(&self, first: usize, ahead: &[usize]) -> Vec<usize> {
         let (mut next, mut latest) = (Vec::new(), u64::MAX);
-        for choice in first..self.required {
-            let entry = &self.entries[choice];
+        for (choice, entry) in self.entries[..self.required].iter().enumerate().skip(first) {
             if entry.from > latest {
                 break;
             }

@@ -5,10 +5,10 @@ use std::time::Duration;
 use jiff::{SignedDuration, Span, SpanRelativeTo};
 
 /// The longest timeout or interval. A larger value is probably a mistake in the unit.
-const MAX: Duration = Duration::from_secs(24 * 3_600);
+const MAX: Duration = Duration::from_hours(24);
 
 /// The longest lifetime of an override.
-const LONG_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
+const LONG_MAX: Duration = Duration::from_hours(365 * 24);
 
 /// The longest validity of a certificate.
 const VALIDITY_MAX: Duration = Duration::from_secs(100 * YEAR_HOURS * 3_600);

@@ -129,11 +129,11 @@ mod tests {
         ] {
             let args = parse(line).unwrap();
             assert_eq!(args.dir, PathBuf::from("tls"));
-            assert_eq!(args.valid_for, Duration::from_secs(90 * 86_400));
+            assert_eq!(args.valid_for, Duration::from_hours(90 * 24));
             assert!(args.renew);
         }
         let args = parse("peer").unwrap();
-        assert_eq!(args.valid_for, Duration::from_secs(365 * 86_400));
+        assert_eq!(args.valid_for, Duration::from_hours(365 * 24));
         assert!(!args.renew);
     }
 

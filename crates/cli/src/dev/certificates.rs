@@ -13,13 +13,13 @@ use crate::{
 };
 
 /// How long certificates of members are valid.
-const VALIDITY: Duration = Duration::from_secs(365 * 24 * 3_600);
+const VALIDITY: Duration = Duration::from_hours(365 * 24);
 
 /// How long the authority is valid.
 const AUTHORITY_VALIDITY: Duration = Duration::from_secs(10 * VALIDITY.as_secs());
 
 /// Certificates that expire earlier are renewed, because a cluster may run for some time.
-const VALIDITY_LEFT_MIN: Duration = Duration::from_secs(30 * 24 * 3_600);
+const VALIDITY_LEFT_MIN: Duration = Duration::from_hours(30 * 24);
 
 /// The files of the authority and of the certificates that all members share.
 #[derive(Debug)]
@@ -93,7 +93,7 @@ mod tests {
 
     use super::*;
 
-    const NOW: Duration = Duration::from_secs(1_797_897_600);
+    const NOW: Duration = Duration::from_hours(20_809 * 24);
 
     fn server_certificate(certificates: &Certificates) -> String {
         fs::read_to_string(&certificates.server.certificate).unwrap()

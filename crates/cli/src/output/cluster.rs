@@ -154,14 +154,12 @@ impl ClusterStatusView {
                     peer_address: member.peer_address.to_string(),
                     matched_index: member.matched_index.map(LogIndex::get),
                     voter: member.voter,
-                    details: newest.map(|it| all.details_in(it, member.id)).unwrap_or_default(),
+                    details: newest.map_or_default(|it| all.details_in(it, member.id)),
                     role: response.map_or("", |response| response.value.role.as_str()),
                     ready: response.map(|response| response.value.ready),
                     revision,
                     lag: revision.and_then(|revision| latest?.checked_sub(revision)),
-                    version: response
-                        .map(|response| response.value.version.clone())
-                        .unwrap_or_default(),
+                    version: response.map_or_default(|response| response.value.version.clone()),
                     silent_ms: silent.get(&member.id).map(|time| milliseconds(*time)),
                 }
             });

@@ -85,7 +85,7 @@ impl From<&ExplainedInstance> for ExplainedInstanceView {
             instance: (&explained.instance).into(),
             included: explained.included,
             rule: explained.rule_name(),
-            explanation: cause.map(|cause| cause.explanation.clone()).unwrap_or_default(),
+            explanation: cause.map_or_default(|cause| cause.explanation.clone()),
             since_revision: cause.map_or(0, |cause| cause.since.get()),
             xds_omission: omission.unwrap_or_default(),
         }

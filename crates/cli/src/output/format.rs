@@ -24,7 +24,7 @@ pub(super) fn value_or_dash<T: ToString>(value: Option<T>) -> String {
 
 /// The value, or an empty text if it is absent, as in the JSON of missing texts.
 pub(super) fn text_or_empty<T: ToString>(value: Option<&T>) -> String {
-    value.map(T::to_string).unwrap_or_default()
+    value.map_or_default(T::to_string)
 }
 
 /// A number with its noun, such as `1 instance` or `2 instances`.

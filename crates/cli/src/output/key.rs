@@ -310,7 +310,7 @@ impl EntryView {
 impl From<&KeyVersion> for EntryView {
     fn from(version: &KeyVersion) -> Self {
         let (entry, stamp) = (version.entry(), version.stamp());
-        let value = entry.map(|entry| entry.value.clone()).unwrap_or_default();
+        let value = entry.map_or_default(|entry| entry.value.clone());
         let holder = entry.and_then(|entry| entry.holder).map(|holder| HolderView {
             lease_id: holder.lease.get(),
             token: holder.token.get(),

@@ -251,7 +251,7 @@ impl From<&LeaseReport> for LeaseStateView {
             locks: report.locks,
             never_lapses: report.never_lapses,
             unguarded: report.unguarded,
-            token_id: report.token.as_ref().map(ToString::to_string).unwrap_or_default(),
+            token_id: report.token.as_ref().map_or_default(ToString::to_string),
             ..(&report.state).into()
         }
     }
@@ -262,7 +262,7 @@ impl From<&LeaseState> for LeaseStateView {
         let lease = &state.lease;
         Self {
             id: lease.id.get(),
-            owner: lease.owner.as_ref().map(Owner::to_string).unwrap_or_default(),
+            owner: lease.owner.as_ref().map_or_default(Owner::to_string),
             incarnation: JsonId(lease.incarnation.get()),
             ttl_ms: lease.ttl.as_ms(),
             granted_at_ms: lease.granted_at_ms,

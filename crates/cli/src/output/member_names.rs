@@ -22,7 +22,7 @@ pub(crate) fn member_label(id: u64) -> MemberLabel {
 
 /// The name of a member; empty if it is unknown.
 pub(super) fn member_name(id: u64) -> String {
-    find(id).map(ToString::to_string).unwrap_or_default()
+    find(id).map_or_default(ToString::to_string)
 }
 
 fn find(id: u64) -> Option<&'static MemberName> {

@@ -260,7 +260,7 @@ impl fmt::Display for CatchUpView {
 impl MemberDetailsView {
     pub(super) fn new(details: Option<&MemberDetails>) -> Self {
         details.map_or_else(Self::default, |details| Self {
-            zone: details.zone.as_ref().map(ToString::to_string).unwrap_or_default(),
+            zone: details.zone.as_ref().map_or_default(ToString::to_string),
             spare: details.spare,
             catch_up: details.catch_up.map(CatchUpView::from),
         })

@@ -353,7 +353,7 @@ impl From<&OverrideTarget> for OverrideTargetView {
         let instance = |wanted| (kind == wanted).then(|| InstanceTargetView { id: subject() });
         Self {
             namespace: target.namespace().to_string(),
-            service: target.service().map(ServiceName::to_string).unwrap_or_default(),
+            service: target.service().map_or_default(ServiceName::to_string),
             fields: SubjectView::InstanceOrZone {
                 disable: instance(OverrideKind::Disable),
                 weight: instance(OverrideKind::Weight),

@@ -127,7 +127,7 @@ impl From<&Laggard> for LaggardView {
 impl From<&LaggingSession> for SessionView {
     fn from(session: &LaggingSession) -> Self {
         Self {
-            client_id: session.client.as_ref().map(Owner::to_string).unwrap_or_default(),
+            client_id: session.client.as_ref().map_or_default(Owner::to_string),
             session_id: JsonId(session.session.map_or(0, SessionId::get)),
             address: session.address.clone(),
             acknowledged_revision: session.acknowledged.get(),

@@ -144,7 +144,7 @@ fn used_of(used: u64, limit: Option<u64>, text: fn(u64) -> String) -> String {
         return text(used);
     };
     let percent = used.saturating_mul(100).checked_div(limit);
-    let percent = percent.map(|percent| format!(" ({percent} %)")).unwrap_or_default();
+    let percent = percent.map_or_default(|percent| format!(" ({percent} %)"));
     format!("{} of {}{percent}", text(used), text(limit))
 }
 

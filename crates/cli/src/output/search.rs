@@ -124,12 +124,7 @@ impl From<&ClusterResponse<HostChanged>> for HostChangedView {
             service: instance.key.service.to_string(),
             id: instance.key.id.to_string(),
             changed: instance.changed == Ok(true),
-            problem: instance
-                .changed
-                .as_ref()
-                .err()
-                .map(ToString::to_string)
-                .unwrap_or_default(),
+            problem: instance.changed.as_ref().err().map_or_default(ToString::to_string),
         });
         Self {
             header: (&response.header).into(),

@@ -95,7 +95,7 @@ impl SnapshotView {
             path: path.display().to_string(),
             format_version: SNAPSHOT_FORMAT,
             file_bytes: summary.file_len,
-            cluster_id: summary.cluster_id.map(|id| id.to_string()).unwrap_or_default(),
+            cluster_id: summary.cluster_id.map_or_default(|id| id.to_string()),
             epoch: summary.epoch.get(),
             revision: summary.revision.get(),
             applied_index: summary.applied.get(),

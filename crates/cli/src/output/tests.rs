@@ -413,12 +413,12 @@ fn security() -> SecurityStatus {
         access_enforced: true,
         client: ListenerSecurity {
             mode: TlsMode::Required,
-            certificate_expires: Some(Duration::from_secs(42 * 86_400)),
+            certificate_expires: Some(Duration::from_hours(42 * 24)),
             problem: Some("the new key does not match".to_owned()),
         },
         peer: ListenerSecurity {
             mode: TlsMode::Optional,
-            certificate_expires: Some(Duration::from_secs(365 * 86_400)),
+            certificate_expires: Some(Duration::from_hours(365 * 24)),
             problem: None,
         },
         plain_text_peers: vec![3.try_into().unwrap()],

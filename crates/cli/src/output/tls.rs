@@ -237,13 +237,13 @@ mod tests {
     use super::*;
     use crate::{output::tests::check, tls::CertificateFiles};
 
-    const DAY: Duration = Duration::from_secs(24 * 3_600);
+    const DAY: Duration = Duration::from_hours(24);
 
     /// 2026-11-22.
-    const CREATED: Duration = Duration::from_secs(1_795_305_600);
+    const CREATED: Duration = Duration::from_hours(20_779 * 24);
 
     /// 2026-12-22.
-    const NOW: Duration = Duration::from_secs(1_797_897_600);
+    const NOW: Duration = Duration::from_hours(20_809 * 24);
 
     fn created(name: &str, names: &[&str]) -> NewCertificate {
         NewCertificate {

@@ -127,7 +127,7 @@ impl UpgradeStatusView {
         let parsed = versions
             .chain([installed])
             .filter_map(|version| Version::parse(version).ok());
-        let newest = parsed.max().map(|version| version.to_string()).unwrap_or_default();
+        let newest = parsed.max().map_or_default(|version| version.to_string());
         let (responding, silent): (Vec<_>, Vec<_>) = self.members.iter().partition(|member| member.problem.is_empty());
         let is_leader = |member: &MemberVersionView| member.member_id == self.header.leader_id;
         let mut outdated: Vec<_> = responding

@@ -15,8 +15,8 @@ use tokio_rustls::{
 use super::*;
 use crate::failure::Failure;
 
-const DAY: Duration = Duration::from_secs(24 * 3_600);
-const YEAR: Duration = Duration::from_secs(365 * 24 * 3_600);
+const DAY: Duration = Duration::from_hours(24);
+const YEAR: Duration = Duration::from_hours(365 * 24);
 
 /// The memory of a connection. A handshake fits into it.
 const BUFFER_LEN: usize = 64 << 10;

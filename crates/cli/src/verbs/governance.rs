@@ -55,10 +55,7 @@ pub(super) async fn metrics(context: &Context, args: &ServiceMetricsArgs) -> Res
 
 /// Warns about a service or a version without instances. That is allowed, but the name may be mistyped.
 pub(super) async fn warn_if_absent(context: &Context, service: &ServiceName, version: Option<Version>) {
-    let of_version = version
-        .as_ref()
-        .map(|it| format!(" of version {it}"))
-        .unwrap_or_default();
+    let of_version = version.as_ref().map_or_default(|it| format!(" of version {it}"));
     let filter = Filter {
         version: version.map(Into::into),
         include: Include::All,

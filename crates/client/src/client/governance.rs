@@ -34,8 +34,8 @@ impl Client {
         }
         let request = |_consistency, page_token| pb::ListCallersRequest {
             namespace: self.namespace.to_string(),
-            service: service.map(ToString::to_string).unwrap_or_default(),
-            version: version.map(ToString::to_string).unwrap_or_default(),
+            service: service.map_or_default(ToString::to_string),
+            version: version.map_or_default(ToString::to_string),
             page_size: 0,
             page_token,
         };
@@ -71,7 +71,7 @@ impl Client {
         &self,
         service: Option<&ServiceName>,
     ) -> Result<ClusterResponse<Vec<ServiceMetrics>>, Error> {
-        let service = service.map(ToString::to_string).unwrap_or_default();
+        let service = service.map_or_default(ToString::to_string);
         self.list_metrics(self.namespace.to_string(), service).await
     }
 

@@ -103,7 +103,7 @@ impl Client {
         peer_address: Option<&MemberAddress>,
         client_address: Option<&MemberAddress>,
     ) -> Result<ClusterResponse<()>, Error> {
-        let optional = |address: Option<&MemberAddress>| address.map(ToString::to_string).unwrap_or_default();
+        let optional = |address: Option<&MemberAddress>| address.map_or_default(ToString::to_string);
         let request = pb::UpdateMemberRequest {
             member_id: id.get(),
             peer_address: optional(peer_address),

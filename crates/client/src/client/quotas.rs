@@ -16,7 +16,7 @@ impl Client {
     ///
     /// [`Error::Refused`] with `UNIMPLEMENTED` from a member before version 0.4.0.
     pub async fn usage(&self, pattern: Option<&KeyPattern>, top: u32) -> Result<ClusterResponse<UsageReport>, Error> {
-        let pattern = pattern.map(ToString::to_string).unwrap_or_default();
+        let pattern = pattern.map_or_default(ToString::to_string);
         let send = |channel, request| async move { QuotasClient::new(channel).get_usage(request).await };
         self.rpc
             .call(RequestKind::Read, pb::GetUsageRequest { pattern, top }, send)

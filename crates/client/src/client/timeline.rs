@@ -170,10 +170,10 @@ impl Client {
         }
         Ok(pb::ListEventsRequest {
             namespace: self.namespace.to_string(),
-            service: query.service.as_ref().map(ToString::to_string).unwrap_or_default(),
+            service: query.service.as_ref().map_or_default(ToString::to_string),
             all_namespaces: query.all_namespaces,
-            since: query.since_ms.as_ref().map(ToString::to_string).unwrap_or_default(),
-            until: query.until_ms.as_ref().map(ToString::to_string).unwrap_or_default(),
+            since: query.since_ms.as_ref().map_or_default(ToString::to_string),
+            until: query.until_ms.as_ref().map_or_default(ToString::to_string),
             kinds: query.kinds.clone(),
             address: query.address.clone().unwrap_or_default(),
             page_size: page_size(query.limit),

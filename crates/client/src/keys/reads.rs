@@ -90,7 +90,7 @@ impl Keys {
             without_values: !with_values,
             consistency: Some(consistency_to_wire(consistency)),
             page_size: u32::try_from(page.size).unwrap_or_default(),
-            page_token: page.after.clone().map(String::from).unwrap_or_default(),
+            page_token: page.after.clone().map_or_default(String::from),
         };
         let send = |channel, request| async move { self.in_namespace(keys_client(channel).list_keys(request).await) };
         let response: ClusterResponse<KeyPage> = self.client.read(request, send).await?;

@@ -19,7 +19,7 @@ const USED_FOR: Duration = Duration::from_secs(10);
 
 /// The longest time for which a lease outlasts the start of a write: more than any wait for its propagation. A later
 /// repetition is rejected, and the outcome is unknown.
-const REPEATED_FOR_MAX: Duration = Duration::from_secs(10 * 60);
+const REPEATED_FOR_MAX: Duration = Duration::from_mins(10);
 
 /// The current lease of a client and its clones. Locked during a grant, so that concurrent writes share it.
 #[derive(Debug, Default)]

@@ -27,7 +27,7 @@ impl StrictLease {
     ) -> Result<Self, Error> {
         let owner = owner.or(client.watches.options.client_id.as_ref());
         let request = pb::GrantStrictLeaseRequest {
-            owner: owner.map(ToString::to_string).unwrap_or_default(),
+            owner: owner.map_or_default(ToString::to_string),
             incarnation: client.rpc.random_id().get(),
             ttl_ms: ttl.as_ms(),
             lock_delay_ms: lock_delay.as_ms(),

@@ -271,7 +271,7 @@ impl TryFrom<cluster_pb::StatusResponse> for ClusterResponse<Status> {
             members: parse_list("members", message.members)?,
             read_only: Some(message.read_only).filter(|reason| !reason.is_empty()),
             free_disk_bytes: message.free_disk_bytes,
-            leases: message.leases.map(LeaseStatus::from).unwrap_or_default(),
+            leases: message.leases.map_or_default(LeaseStatus::from),
             process: message.process.map(ProcessStatus::from),
             silent_members: parse_list("silent_members", message.silent_members)?,
             security: parse_optional("security", message.security)?,

@@ -29,7 +29,7 @@ pub(super) struct RequestBody {
 /// Creates the status of a request after its response was interrupted.
 pub(super) fn response_interrupted(address: &MemberAddress, error: &hyper::Error) -> Status {
     // The outer errors only contain "http2 error".
-    let problem = error_chain(error).last().map(ToString::to_string).unwrap_or_default();
+    let problem = error_chain(error).last().map_or_default(ToString::to_string);
     Status::unavailable(format!(
         "{address} sent no complete response, and may have executed the request: {problem}"
     ))

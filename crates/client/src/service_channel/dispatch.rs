@@ -17,7 +17,7 @@ use super::{
 use crate::{rpc::RETRY_BACKOFF, service_cache::TrackedPick};
 
 /// The longest wait. Prevents overflows of the clock.
-const WAIT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+const WAIT_MAX: Duration = Duration::from_hours(24);
 
 /// Addresses that were tried without sending the request.
 #[derive(Debug, Default)]
@@ -141,6 +141,7 @@ fn has_others(shared: &Shared, address: &MemberAddress) -> bool {
 }
 
 /// Sends the request to one instance. Returns it if nothing of it was sent. Waits at most `max_wait` for a connection.
+#[expect(clippy::result_large_err, reason = "the response is as large")]
 async fn try_instance(
     shared: &Shared,
     picked: TrackedPick,

@@ -229,5 +229,5 @@ fn batch_is_split_into_requests_within_the_limits() {
         let request = pb::WriteBatchRequest { key, ..request };
         assert!(request.encoded_len() <= limits::REQUEST_LEN_MAX);
     }
-    assert!(client(&[&address]).split(Vec::new()).is_empty());
+    assert_eq!(client(&[&address]).split(Vec::new()), []);
 }

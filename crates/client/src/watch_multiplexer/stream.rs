@@ -34,7 +34,7 @@ pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The shortest time until the watches move to another random member. The longest is twice as long. Long enough to cost
 /// nothing noticeable.
-const REBALANCE_INTERVAL: Duration = Duration::from_secs(10 * 60);
+const REBALANCE_INTERVAL: Duration = Duration::from_mins(10);
 
 /// A stream to a member. Dropping it aborts the stream. Propagation barriers then continue to wait for this client,
 /// because it did not close its watches.

@@ -384,8 +384,8 @@ async fn first_message_has_a_longer_timeout() {
 #[tokio::test]
 async fn watches_are_rebalanced_over_the_members() {
     // The timeout for messages is 25 minutes.
-    let mut pair = pair(Duration::from_secs(10 * 60)).await;
-    advance(Duration::from_secs(20 * 60)).await;
+    let mut pair = pair(Duration::from_mins(10)).await;
+    advance(Duration::from_mins(20)).await;
     let (again, elsewhere) = (
         pair.current.watches.wait_for_messages(2, 2),
         pair.other.watches.wait_for_messages(1, 2),
@@ -499,7 +499,7 @@ async fn watches_fail_if_all_members_reject_the_stream() {
 async fn watch_fails_after_repeated_contract_violations() {
     let (_members, member, _client, mut watcher) = one_member().await;
     let garbage = async {
-        for streams in 1.. {
+        for streams in 1..=usize::MAX {
             let messages = describe(&member.watches.wait_for_messages(streams, 2).await);
             let id = messages[1].strip_prefix("subscribe ").unwrap().parse().unwrap();
             member.watches.send(id, progress(1, None)).await;

@@ -104,7 +104,7 @@ mod tests {
 
     fn clock() -> (Arc<ManualClock>, LogClock) {
         let clock = Arc::new(ManualClock::default());
-        clock.advance(Duration::from_secs(9 * 3_600));
+        clock.advance(Duration::from_hours(9));
         (clock.clone(), LogClock::new(MEMBER, clock))
     }
 

@@ -101,7 +101,7 @@ impl Instance {
             drains_until,
             checks,
             ..
-        } = self.rare.map(|rare| *rare).unwrap_or_default();
+        } = self.rare.map_or_default(|rare| *rare);
         InstanceParts {
             key: self.key,
             spec: self.spec,

@@ -336,10 +336,7 @@ impl InstancePatch {
         if self.tags.as_ref().is_some_and(Tags::is_large) || self.metadata.as_ref().is_some_and(Metadata::is_large) {
             return FeatureLevel::LARGE_INSTANCES;
         }
-        self.endpoints
-            .as_ref()
-            .map(Endpoints::required_level)
-            .unwrap_or_default()
+        self.endpoints.as_ref().map_or_default(Endpoints::required_level)
     }
 }
 

@@ -134,7 +134,7 @@ fn kept(effective_states: &EffectiveStates, instance: &Instance) -> Option<Cause
 }
 
 fn wrong_version(filter: &Filter, instance: &Instance) -> String {
-    let requested = filter.version.as_ref().map(ToString::to_string).unwrap_or_default();
+    let requested = filter.version.as_ref().map_or_default(ToString::to_string);
     match instance.version() {
         Some(version) => format!("version {version} does not match {requested}"),
         None => format!("it has no version, and {requested} is requested"),
@@ -143,7 +143,7 @@ fn wrong_version(filter: &Filter, instance: &Instance) -> String {
 
 fn missing_tag(filter: &Filter, instance: &Instance) -> String {
     let missing = filter.tags.iter().find(|tag| !instance.spec().tags().contains(tag));
-    format!("it lacks the tag {}", missing.map(Tag::as_str).unwrap_or_default())
+    format!("it lacks the tag {}", missing.map_or_default(Tag::as_str))
 }
 
 fn wrong_metadata(filter: &Filter, instance: &Instance) -> String {
@@ -157,12 +157,12 @@ fn wrong_metadata(filter: &Filter, instance: &Instance) -> String {
         .as_slice()
         .iter()
         .find(|selector| !selector.matches(metadata));
-    let wrong = wrong.map(Selector::to_string).unwrap_or_default();
+    let wrong = wrong.map_or_default(Selector::to_string);
     format!("its metadata does not match {wrong}")
 }
 
 fn wrong_zone(filter: &Filter, instance: &Instance) -> String {
-    let requested = filter.zone.as_ref().map(ToString::to_string).unwrap_or_default();
+    let requested = filter.zone.as_ref().map_or_default(ToString::to_string);
     match &instance.spec().locality().zone {
         Some(zone) => format!("it is in zone {zone}, and {requested} is requested"),
         None => format!("it has no zone, and {requested} is requested"),

@@ -148,7 +148,7 @@ impl Leases {
     /// Records whether a strict lease holds a key.
     pub(crate) fn set_held(&mut self, id: LeaseId, key: &Key, is_held: bool) {
         let counts = |record: &LeaseRecord| (record.token(), record.key_count(), dependent_locks(record));
-        let (token, held, dependent) = self.get(id).map(counts).unwrap_or_default();
+        let (token, held, dependent) = self.get(id).map_or_default(counts);
         self.held.remove(token, held);
         self.sessions.dependent_locks.remove(token, dependent);
         match self.strict_mut(id) {
@@ -156,7 +156,7 @@ impl Leases {
             Some(strict) => drop(strict.keys.remove(key)),
             None => {}
         }
-        let (token, held, dependent) = self.get(id).map(counts).unwrap_or_default();
+        let (token, held, dependent) = self.get(id).map_or_default(counts);
         self.held.add(token, held);
         self.sessions.dependent_locks.add(token, dependent);
     }

@@ -149,8 +149,8 @@ impl<'a> UsageChange<'a> {
         Self {
             namespace: key.namespace.as_str(),
             name: key.service.as_str(),
-            before: before.map(Usage::of_instance).unwrap_or_default(),
-            after: after.map(Usage::of_instance).unwrap_or_default(),
+            before: before.map_or_default(Usage::of_instance),
+            after: after.map_or_default(Usage::of_instance),
         }
     }
 
@@ -158,8 +158,8 @@ impl<'a> UsageChange<'a> {
         Self {
             namespace: key.namespace.as_str(),
             name: key.name.as_str(),
-            before: before.map(Usage::of_key).unwrap_or_default(),
-            after: after.map(Usage::of_key).unwrap_or_default(),
+            before: before.map_or_default(Usage::of_key),
+            after: after.map_or_default(Usage::of_key),
         }
     }
 

@@ -128,7 +128,7 @@ impl Counted {
             | Self::DependentSessions
             | Self::DependentLocks
             | Self::LockDelays => {
-                return self.cluster_limit().map(|limit| limit.to_string()).unwrap_or_default();
+                return self.cluster_limit().map_or_default(|limit| limit.to_string());
             }
         };
         text.to_owned()

@@ -135,7 +135,7 @@ struct DiskStatus {
 impl Default for Retention {
     fn default() -> Self {
         Self {
-            age: Duration::from_secs(604_800),
+            age: Duration::from_hours(7 * 24),
             bytes_max: 256 << 20,
         }
     }

@@ -265,7 +265,7 @@ fn new_watcher_receives_the_state_and_then_each_change() {
     hub.put("web", "b");
     hub.apply(&[(key("web", "a"), Some(Availability::Draining))]);
     hub.process();
-    assert!(hub.receive(&session, &mut cache).is_empty());
+    assert_eq!(hub.receive(&session, &mut cache), []);
     assert_eq!(cache.state, hub.matching(&web));
     assert_eq!(
         cache.state.len(),
@@ -327,7 +327,7 @@ fn client_resumes_from_its_revision() {
         .subscribe(subscription(1), &one_service("web"), from(1))
         .unwrap();
     cache.revision = 1;
-    assert!(hub.receive(&session, &mut cache).is_empty());
+    assert_eq!(hub.receive(&session, &mut cache), []);
     assert_eq!(cache.state.len(), 2, "the client already had instance a");
     assert_eq!(cache.revision, 3);
 }
@@ -403,7 +403,7 @@ fn changes_of_other_services_cause_no_reset() {
         hub.put("other", &format!("i{number}"));
     }
     hub.put("web", "a");
-    assert!(hub.receive(&session, &mut cache).is_empty());
+    assert_eq!(hub.receive(&session, &mut cache), []);
     assert_eq!(cache.state, hub.matching(&web));
 }
 
@@ -441,7 +441,7 @@ fn oversized_entry_resets_only_affected_watchers() {
     });
     hub.process();
     assert_eq!(hub.receive(&web_session, &mut web_cache), [ResetReason::Large]);
-    assert!(hub.receive(&api_session, &mut api_cache).is_empty());
+    assert_eq!(hub.receive(&api_session, &mut api_cache), []);
 }
 
 #[test]

@@ -346,7 +346,7 @@ fn read_regular(path: &Path) -> io::Result<(Vec<u8>, Metadata)> {
 
 impl fmt::Display for Message {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let line = self.line.map(|line| format!(":{line}")).unwrap_or_default();
+        let line = self.line.map_or_default(|line| format!(":{line}"));
         let severity = match self.severity {
             Severity::Error => "error",
             Severity::Note => "note",

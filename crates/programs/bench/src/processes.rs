@@ -102,6 +102,6 @@ mod tests {
         let address: MemberAddress = listener.local_addr().unwrap().to_string().parse().unwrap();
         assert_eq!(listening_at(std::slice::from_ref(&address)).await, [std::process::id()]);
         drop(listener);
-        assert!(listening_at(&[address]).await.is_empty());
+        assert_eq!(listening_at(&[address]).await, [0_u32; 0]);
     }
 }

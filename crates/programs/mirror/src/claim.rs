@@ -192,7 +192,7 @@ impl Claim {
             Link::Consul(api, address) => {
                 let servers = match api.get::<Vec<Server>>("/v1/catalog/service/consul", None).await {
                     Err(Failure { error, refusal: None }) => return Err(error),
-                    listed => listed.map(|(_, servers)| servers).unwrap_or_default(),
+                    listed => listed.map_or_default(|(_, servers)| servers),
                 };
                 let ids: Vec<_> = servers
                     .into_iter()

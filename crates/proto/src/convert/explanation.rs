@@ -15,7 +15,7 @@ impl From<&ExplainedInstance> for pb::ExplainedInstance {
             instance: Some((&explained.instance).into()),
             included: explained.included,
             rule: rule.into(),
-            explanation: cause.map(|cause| cause.explanation.clone()).unwrap_or_default(),
+            explanation: cause.map_or_default(|cause| cause.explanation.clone()),
             since_revision: cause.map_or(0, |cause| cause.since.get()),
             standby: explained.is_standby_rule(),
         }

@@ -42,7 +42,7 @@ pub(crate) fn optional_address(name: &str, text: &str) -> Result<Option<Address>
 
 /// The text of an optional value, empty if it is absent.
 pub(crate) fn optional_to_wire<T: ToString>(value: Option<&T>) -> String {
-    value.map(T::to_string).unwrap_or_default()
+    value.map_or_default(T::to_string)
 }
 
 /// Parses a required text.

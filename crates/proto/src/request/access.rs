@@ -263,7 +263,7 @@ impl From<CreateToken> for pb::CreateTokenRequest {
             roles: request.roles.into_iter().map(Into::into).collect(),
             description: request.description.into(),
             expires_after_ms: request.expires_after_ms.map_or(0, NonZeroU64::get),
-            secret: request.text.as_ref().map(TokenText::reveal).unwrap_or_default(),
+            secret: request.text.as_ref().map_or_default(TokenText::reveal),
         }
     }
 }

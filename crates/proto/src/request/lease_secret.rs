@@ -83,7 +83,7 @@ impl TryFrom<pb::ReportDenialRequest> for LeaseSecret {
 impl From<LeaseSecret> for pb::ReportDenialRequest {
     fn from(secret: LeaseSecret) -> Self {
         Self {
-            owner: secret.owner().map(Owner::to_string).unwrap_or_default(),
+            owner: secret.owner().map_or_default(Owner::to_string),
             secret: secret.text,
             ..Self::default()
         }

@@ -169,8 +169,7 @@ impl From<ListOverrides> for pb::ListOverridesRequest {
                 .page
                 .after
                 .as_ref()
-                .map(convert::override_target_to_token)
-                .unwrap_or_default(),
+                .map_or_default(convert::override_target_to_token),
             namespace: request.namespace.into(),
             service: optional_to_wire(request.service.as_ref()),
             consistency: Some(convert::consistency_to_wire(request.consistency)),

@@ -185,7 +185,7 @@ impl TryFrom<pb::FindInstancesRequest> for FindInstances {
             return Err(InvalidField::new("namespace", problem));
         }
         let mut search = InstanceSearch::default();
-        search.namespace = Some(field::namespace(message.namespace)?).filter(|_| !message.all_namespaces);
+        search.namespace = (!message.all_namespaces).then_some(field::namespace(message.namespace)?);
         search.service = optional("service", message.service)?;
         search.address = optional_address("address", &message.address)?;
         Ok(Self {

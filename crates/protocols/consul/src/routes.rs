@@ -319,7 +319,7 @@ impl Route {
         let responding = async {
             let target = (argument, parameters?);
             // A blocking query would retain its body for minutes.
-            let body = Some(body).filter(|_| self.method != Method::GET);
+            let body = (self.method != Method::GET).then_some(body);
             let body = match body {
                 Some(body) => admitted.read(body).await?,
                 None => ReadBody::default(),

@@ -37,7 +37,7 @@ pub(crate) fn write(writer: &mut Writer, entry: &Entry, action: Action) {
     writer.text("vipAddress", &vips(instance, attributes, false));
     writer.text("secureVipAddress", &vips(instance, attributes, true));
     writer.text("status", entry.status.as_str());
-    let overridden = Some(entry.status).filter(|_| entry.instance.availability() != Availability::Enabled);
+    let overridden = (entry.instance.availability() != Availability::Enabled).then_some(entry.status);
     let overridden = overridden.or(attributes.filter(|it| it.has_up_override).map(|_| Status::Up));
     let name = writer.either("overriddenStatus", "overriddenstatus");
     writer.text(name, overridden.unwrap_or(Status::Unknown).as_str());

@@ -340,7 +340,7 @@ mod tests {
     #[test]
     fn rare_refresh_needs_a_forgotten_removal_and_no_recent_failure() {
         let mut repairs = Repairs::default();
-        assert!(refreshes(&mut repairs, Gaps::default(), 1..200, Refresh).is_empty());
+        assert_eq!(refreshes(&mut repairs, Gaps::default(), 1..200, Refresh), [0_u32; 0]);
         assert_eq!(refreshes(&mut repairs, RESTART, 200..201, Refresh), [200]);
         repairs.record_failure(HOST);
         assert_eq!(refreshes(&mut repairs, RESTART, 201..222, Refresh), [221]);

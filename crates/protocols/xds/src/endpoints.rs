@@ -171,7 +171,7 @@ fn target<'a>(instance: &'a ResolvedInstance, selection: &Selection) -> Option<T
         host: &endpoint.address,
         port: endpoint.port.get(),
         weight: instance.weight().get().into(),
-        version: instance.instance.version().map(ToString::to_string).unwrap_or_default(),
+        version: instance.instance.version().map_or_default(ToString::to_string),
         locality: instance.spec().locality(),
     })
 }

@@ -278,5 +278,5 @@ fn lb_endpoint(address: SocketAddr, weight: u32) -> LbEndpoint {
 }
 
 fn text(value: Option<&impl ToString>) -> String {
-    value.map(ToString::to_string).unwrap_or_default()
+    value.map_or_default(ToString::to_string)
 }

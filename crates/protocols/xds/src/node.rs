@@ -133,7 +133,7 @@ impl Node {
             node_id: self.id.clone(),
             node_cluster: self.cluster.clone(),
             user_agent: self.user_agent.clone(),
-            address: call.address().map(|address| address.to_string()).unwrap_or_default(),
+            address: call.address().map_or_default(|address| address.to_string()),
             token: if let CallerKey::Token(id) = call.caller() {
                 Some(id)
             } else {

@@ -109,10 +109,7 @@ fn call_time(config: &Config, formation: &Formation) -> Duration {
 }
 
 fn describe_existing(CallingMember { identity, address }: &CallingMember) -> String {
-    let at = address
-        .as_ref()
-        .map(|address| format!(" at {address}"))
-        .unwrap_or_default();
+    let at = address.as_ref().map_or_default(|address| format!(" at {address}"));
     format!(
         "{identity}{at} exists, so this node creates no cluster; it joins when a member responds. For a new cluster, \
          stop all members of the old one and restart this node; {}",

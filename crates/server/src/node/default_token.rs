@@ -11,7 +11,7 @@ use super::NodeError;
 use crate::token_file;
 
 /// From this time before its expiry on, a token is logged: the same as for certificates.
-const EXPIRY_WARNING: Duration = Duration::from_secs(14 * 24 * 3_600);
+const EXPIRY_WARNING: Duration = Duration::from_hours(14 * 24);
 
 /// The interval at which the same warning is repeated.
 const LOG_INTERVAL: Duration = Duration::from_secs(3_600);

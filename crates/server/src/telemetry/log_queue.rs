@@ -180,7 +180,7 @@ mod tests {
         with_log(|queue| {
             tracing::info!("never written");
             queue.flush(Duration::from_millis(1));
-            assert!(!queue.lock().waiting.is_empty());
+            assert_ne!(queue.lock().waiting, [0_u8; 0]);
         });
     }
 }

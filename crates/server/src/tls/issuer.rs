@@ -14,7 +14,7 @@ use super::{Certificates, ListenerTls};
 use crate::{config::SecretConfig, token_file::warn_if_others_have_access};
 
 /// Certificates get new keys when the wall clock has moved this far, in either direction.
-const RENEWAL_INTERVAL: Duration = Duration::from_secs(24 * 3_600);
+const RENEWAL_INTERVAL: Duration = Duration::from_hours(24);
 
 /// Follows the file with the secret, and provides all that is derived from it.
 #[derive(Debug)]

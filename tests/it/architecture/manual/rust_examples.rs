@@ -3,8 +3,6 @@
 //! For each `rust` block of the manual, a function below contains all of its lines in the same order. The function may
 //! have additional lines.
 
-#![expect(clippy::print_stdout, reason = "examples show what they do")]
-
 use std::error::Error;
 
 use quorate_client::Client;

@@ -128,7 +128,6 @@ impl Host {
 }
 
 impl Drop for Host {
-    #[expect(clippy::print_stderr, reason = "the test runner shows it with the failed test")]
     fn drop(&mut self) {
         // An error means that it has exited already.
         let _ = self.shell.kill();

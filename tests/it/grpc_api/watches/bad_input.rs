@@ -1,7 +1,5 @@
 //! Invalid requests of watchers, and a watcher that does not read: other clients are not affected.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::time::Duration;
 
 use quorate_client::Write;

@@ -1,7 +1,5 @@
 //! A watch stream at one member, without the SDK.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::sync::Arc;
 
 use quorate_client::{Connector, TcpConnector};

@@ -1,7 +1,5 @@
 //! A change wakes only clients that watch it.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use futures::{StreamExt as _, stream};
 use quorate_client::Write;
 use quorate_proto::registry::{ResetReason, watch_response::Told};

@@ -105,7 +105,10 @@ fn every_kind_with_a_test_of_its_own_has_that_test() {
 fn missing_fault_kind_is_reported_unless_it_was_skipped() {
     let kind = FaultKind::KillAll;
     let minimum = BTreeMap::from([(kind, 2)]);
-    assert!(missing_faults(&minimum, &BTreeMap::from([(kind, 2)]), &BTreeMap::new()).is_empty());
+    assert_eq!(
+        missing_faults(&minimum, &BTreeMap::from([(kind, 2)]), &BTreeMap::new()),
+        [""; 0]
+    );
     let missed = missing_faults(&minimum, &BTreeMap::from([(kind, 1)]), &BTreeMap::new());
     assert_eq!(missed, ["kill-all: 1 of 2"]);
     assert_eq!(
@@ -113,5 +116,5 @@ fn missing_fault_kind_is_reported_unless_it_was_skipped() {
         ["kill-all: 0 of 2"]
     );
     let skipped = BTreeMap::from([(kind, "a tool is missing".to_owned())]);
-    assert!(missing_faults(&minimum, &BTreeMap::new(), &skipped).is_empty());
+    assert_eq!(missing_faults(&minimum, &BTreeMap::new(), &skipped), [""; 0]);
 }

@@ -17,7 +17,7 @@ use super::lapse_deadline;
 const TTL: Duration = Duration::from_secs(15);
 
 /// Longer than any step takes on a slow machine.
-const LONG: Duration = Duration::from_secs(900);
+const LONG: Duration = Duration::from_mins(15);
 
 /// Services of the holders, so many that the stopped ones of each stay below the guard's share.
 const SERVICES: usize = 10;

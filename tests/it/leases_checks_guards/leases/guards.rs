@@ -62,7 +62,7 @@ async fn guard_keeps_instances_available_while_most_lease_holders_are_silent() {
         let response = resolve(&client).await;
         least = least.min(response.value.instances.len());
         assert!(response.header.guards_raised > 0, "{:?}", response.header);
-        assert!(!response.value.guards.is_empty());
+        assert_ne!(response.value.guards, []);
     }
     assert!(least >= ANSWERED_LEAST, "a response had only {least} instances");
     let guards = client.list_guards().await.unwrap().value;

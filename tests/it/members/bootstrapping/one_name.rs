@@ -1,7 +1,5 @@
 //! Nodes with one name for all of them in `peers`, as in Kubernetes and Compose, never form two clusters.
 
-#![expect(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
-
 use std::{collections::BTreeSet, fs::OpenOptions, io::Write as _};
 
 use futures::{StreamExt as _, stream};

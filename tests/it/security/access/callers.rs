@@ -47,7 +47,7 @@ async fn batch_applies_exactly_the_permitted_items() {
     });
     assert_eq!(outcomes.collect::<Vec<_>>(), ["done", "PERMISSION_DENIED", "done"]);
     assert_eq!(instances(&admin, SERVICE).await, ["one", "three"]);
-    assert!(instances(&admin, OTHER).await.is_empty());
+    assert_eq!(instances(&admin, OTHER).await, [""; 0]);
 }
 
 #[tokio::test]
@@ -83,11 +83,11 @@ async fn lease_belongs_to_callers_that_may_register_its_instances() {
     let revoked: Result<reg::RevokeLeaseResponse, _> = other.ask("registry.v1.Leases/RevokeLease", &revoke).await;
     assert_eq!(reason(&revoked.unwrap_err()), "PERMISSION_DENIED");
     assert_eq!(instances(&admin, SERVICE).await, ["one"]);
-    assert!(instances(&admin, OTHER).await.is_empty());
+    assert_eq!(instances(&admin, OTHER).await, [""; 0]);
 
     let revoked: reg::RevokeLeaseResponse = owner.ask("registry.v1.Leases/RevokeLease", &revoke).await.unwrap();
     assert!(revoked.existed);
-    assert!(instances(&admin, SERVICE).await.is_empty());
+    assert_eq!(instances(&admin, SERVICE).await, [""; 0]);
 }
 
 /// A subscription to one service, or to all services of the namespace.

@@ -78,7 +78,7 @@ async fn expiring_token_with_a_stream_at_another_member_is_a_problem_until_it_is
     let expected = format!("\"token {id} is in use, and expires within 1 h\"");
     assert_eq!(token_problems(&monitor).await, [expected]);
     assert!(token_problems(&http.with_token(&admin_token.secret)).await[0].contains("with orders"));
-    assert!(token_problems(&http).await.is_empty());
+    assert_eq!(token_problems(&http).await, [""; 0]);
     let metrics = String::from_utf8_lossy(&monitor.get("/metrics").await.body).into_owned();
     assert!(metrics.contains(&format!("quorate_token_expiry_seconds{{token_id=\"{id}\"}} 35")));
 

@@ -69,7 +69,7 @@ async fn request_for_reflection_is_too_short_for_long_echoes() {
         .await
         .begin(path, request.encode_to_vec())
         .await;
-    assert!(answer.messages.is_empty());
+    assert_eq!(answer.messages.len(), 0);
 }
 
 #[tokio::test]

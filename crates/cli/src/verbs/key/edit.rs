@@ -19,7 +19,7 @@ const EXTENSION_LEN_MAX: usize = 16;
 
 pub(super) async fn run(context: &Context, args: &KeyEditArgs) -> Result<(), Failure> {
     let current = context.send(context.keys().get(&args.key)).await?.value;
-    let original = current.as_ref().map(|entry| entry.value.clone()).unwrap_or_default();
+    let original = current.as_ref().map_or_default(|entry| entry.value.clone());
     let directory = private_directory()?;
     let path = directory.path().join(file_name(&args.key));
     fs::write(&path, &*original).map_err(|error| file_failure("write", &path, &error))?;
@@ -48,7 +48,7 @@ async fn edit(
     path: &Path,
 ) -> Result<Option<ClusterResponse<Written>>, Failure> {
     run_editor(path).await?;
-    let original = current.map(|entry| entry.value.clone()).unwrap_or_default();
+    let original = current.map_or_default(|entry| entry.value.clone());
     let edited = without_added_line_break(read_value(path)?, &original);
     if edited == original {
         return Ok(None);

@@ -130,7 +130,7 @@ async fn renew(client: &Client, lease: StrictLease, requested_at: Duration, vali
         // The deadline is shared by three members, so one that hangs costs at most a sixth of the TTL.
         let deadline = client.rpc.deadline().min(Instant::now() + lease.ttl / 2);
         let renewed = client.renew_until(vec![(lease.id, None)], deadline).await;
-        let renewed = renewed.map(|response| response.value).unwrap_or_default();
+        let renewed = renewed.map_or_default(|response| response.value);
         match renewed.iter().find(|it| it.lease == lease.id).map(|it| it.renewal) {
             Some(Renewal::Live) => {
                 validity.send_modify(|validity| validity.extend(sent_at + lease.ttl));

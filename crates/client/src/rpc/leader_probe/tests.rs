@@ -66,7 +66,7 @@ impl Cluster {
 
     /// Elects member 3 each time that `channel` is stalled: a response to an HTTP/2 ping may end a stall.
     async fn elect_while_stalled(&self, channel: &MemberChannel) {
-        for term in 2.. {
+        for term in 2..=u64::MAX {
             eventually(|| channel.is_stalled()).await;
             self.elect(term);
             let probes = self.probes();

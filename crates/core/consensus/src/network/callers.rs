@@ -213,8 +213,8 @@ fn query_to_wire(query: &CallerQuery, operable: &ReadableServices) -> pb::ListCa
     let (service, version) = query.service.clone().unzip();
     pb::ListCallersRequest {
         namespace: query.namespace.to_string(),
-        service: service.map(String::from).unwrap_or_default(),
-        version: version.flatten().map(|it| it.to_string()).unwrap_or_default(),
+        service: service.map_or_default(String::from),
+        version: version.flatten().map_or_default(|it| it.to_string()),
         operable: match operable {
             ReadableServices::All => vec![ServicePattern::all().to_string()],
             ReadableServices::Matching(patterns) => patterns.iter().map(ToString::to_string).collect(),
@@ -250,7 +250,7 @@ fn records_to_wire(page: CallerRecords) -> pb::ListCallersResponse {
             client_id: record.client,
             api: record.api,
             version: record.version,
-            address: record.address.map(|it| it.to_string()).unwrap_or_default(),
+            address: record.address.map_or_default(|it| it.to_string()),
             lookups: record.lookups,
             idle_ms: record.idle.map(ms),
         }

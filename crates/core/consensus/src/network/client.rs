@@ -1,5 +1,7 @@
 //! The client side of the raft protocol: one client for each peer and purpose.
 
+#![expect(clippy::result_large_err, reason = "openraft defines the error")]
+
 use std::{
     fmt, io,
     sync::{Arc, atomic::Ordering},

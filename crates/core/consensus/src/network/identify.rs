@@ -176,7 +176,7 @@ pub(super) fn report_to_wire(report: &NodeReport) -> pb::IdentifyResponse {
             .map(|progress| pb::identify_response::Founding {
                 bootstrap: progress.bootstrap,
                 run_ids: progress.run_ids.iter().map(|run_id| run_id.get()).collect(),
-                only_peer: progress.only_peer.as_ref().map(ToString::to_string).unwrap_or_default(),
+                only_peer: progress.only_peer.as_ref().map_or_default(ToString::to_string),
             }),
         peer_address: address(|addresses| &addresses.peer).unwrap_or_default(),
         client_address: address(|addresses| &addresses.client).unwrap_or_default(),

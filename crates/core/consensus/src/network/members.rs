@@ -301,7 +301,7 @@ pub async fn request_removal_status(
 
 fn request_to_wire(request: &MemberRequest, time_left: Duration) -> pb::ChangeMembersRequest {
     use pb::change_members_request::{Add, Change, FinishUpgrade, Replace, Update};
-    let optional = |address: &Option<MemberAddress>| address.as_ref().map(ToString::to_string).unwrap_or_default();
+    let optional = |address: &Option<MemberAddress>| address.as_ref().map_or_default(ToString::to_string);
     let change = match request {
         MemberRequest::Add(info) => Change::Add(Add {
             peer_address: info.peer_address.to_string(),

@@ -130,7 +130,7 @@ fn query_to_wire(query: &PropagationQuery, wait_time: Duration) -> pb::AwaitRequ
         }
         WrittenScope::Services(scope) => (scope.namespace().to_string(), String::new(), None),
         WrittenScope::Keys(scopes) => {
-            let namespace = scopes.first().map(|scope| scope.namespace.clone()).unwrap_or_default();
+            let namespace = scopes.first().map_or_default(|scope| scope.namespace.clone());
             let texts = |is_prefix| {
                 let ranges = scopes.iter().filter(|scope| scope.range.is_prefix() == is_prefix);
                 ranges.map(|scope| scope.range.as_str().to_owned()).collect()
@@ -229,7 +229,7 @@ fn waiting_to_wire(waiting: LaggingSession) -> pb::await_response::Waiting {
         address.pop();
     }
     pb::await_response::Waiting {
-        client_id: waiting.client.map(String::from).unwrap_or_default(),
+        client_id: waiting.client.map_or_default(String::from),
         session_id: waiting.session.map_or(0, SessionId::get),
         address,
         acknowledged_revision: waiting.acknowledged.get(),

@@ -520,7 +520,7 @@ mod tests {
         for refused in [&[1][..], &[1, 2, 3], &[1, 1_000_002]] {
             assert!(table(refused).is_err(), "{refused:?}");
         }
-        assert!(table_to_wire(&table(&[0, 0]).unwrap()).loads.is_empty());
+        assert_eq!(table_to_wire(&table(&[0, 0]).unwrap()).loads, [0_u32; 0]);
     }
 
     #[tokio::test]

@@ -195,7 +195,7 @@ pub(crate) fn member_from_wire(member: &pb::membership::Member) -> Result<(u64, 
 }
 
 pub(crate) fn name_to_wire(name: Option<&impl ToString>) -> String {
-    name.map(ToString::to_string).unwrap_or_default()
+    name.map_or_default(ToString::to_string)
 }
 
 pub(crate) fn name_from_wire<T: FromStr<Err = InvalidValue>>(name: &str) -> Result<Option<T>, Malformed> {

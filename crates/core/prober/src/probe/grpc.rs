@@ -24,11 +24,7 @@ pub(crate) async fn check_health(io: BoxIo, probe: &GrpcProbe, endpoint: &Endpoi
         .map_err(|error| ProbeFailure::no_response(format!("cannot build the request: {error}")))?;
     let channel = channel(io, origin).await.map_err(|error| describe(&error))?;
     let request = HealthCheckRequest {
-        service: probe
-            .service
-            .as_ref()
-            .map(GrpcServiceName::to_string)
-            .unwrap_or_default(),
+        service: probe.service.as_ref().map_or_default(GrpcServiceName::to_string),
     };
     let mut client = HealthClient::new(channel).max_decoding_message_size(RESPONSE_LEN_MAX);
     match client.check(request).await {

@@ -352,9 +352,7 @@ impl Caller {
     /// The names of the roles of the caller's token.
     pub(crate) fn roles(&self, access: &Access) -> Vec<RoleName> {
         let token = self.token_id().and_then(|id| access.token(id));
-        token
-            .map(|token| token.roles().iter().cloned().collect())
-            .unwrap_or_default()
+        token.map_or_default(|token| token.roles().iter().cloned().collect())
     }
 
     /// The permissions that the caller's token has at `now_ms`, whether access is enforced or not.

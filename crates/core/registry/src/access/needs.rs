@@ -194,10 +194,10 @@ pub(crate) fn target_of(command: &Command) -> String {
         Command::EndLeases(request) if request.all => format!("leases of token {}", request.token),
         Command::EndLeases(request) => format!("sessions of token {}", request.token),
         Command::RevokeToken { id } => format!("token {id}"),
-        Command::GrantLease { owner, .. } => owner.as_ref().map(escaped).unwrap_or_default(),
+        Command::GrantLease { owner, .. } => owner.as_ref().map_or_default(escaped),
         Command::GrantStrictLease(grant, _)
         | Command::GrantUnguardedLease(grant)
-        | Command::GrantWithSecret(grant, _) => grant.owner.as_ref().map(escaped).unwrap_or_default(),
+        | Command::GrantWithSecret(grant, _) => grant.owner.as_ref().map_or_default(escaped),
         Command::WriteKeys(write) => target_of_transaction(&write.transaction),
         Command::Consul(command) => match &**command {
             ConsulCommand::Write(verbs) => {

@@ -107,8 +107,8 @@ impl CallerRegistry {
         let value = AccessStatus {
             is_enforced: access.is_enforced(),
             token: self.caller.token_id().filter(|_| grants.is_ok()),
-            roles: grants.as_ref().map(|_| self.caller.roles(access)).unwrap_or_default(),
-            rules: grants.as_ref().map(Grants::rules).unwrap_or_default(),
+            roles: grants.as_ref().map_or_default(|_| self.caller.roles(access)),
+            rules: grants.as_ref().map_or_default(Grants::rules),
             token_problem: problem.map(ToString::to_string),
             peer_ports: if self.may_read_cluster() {
                 // A member that hangs must not fail the request: mirrors need it for their start.

@@ -135,7 +135,7 @@ fn writes_of_one_instance_are_proposed_sequentially() {
 #[test]
 fn empty_batch_has_no_entries() {
     let packed = Packer::new(None, LOG_ENTRY_LEN_MAX).unwrap().pack([]);
-    assert!(packed.waves.is_empty());
+    assert_eq!(packed.waves.len(), 0);
 }
 
 #[test]
@@ -297,7 +297,7 @@ async fn batch_is_not_started_while_others_use_the_whole_limit() {
             .values()
             .all(|outcome| *outcome == Err(Error::DeadlineExceeded))
     );
-    assert!(script.proposed().is_empty());
+    assert_eq!(script.proposed().len(), 0);
 }
 
 #[tokio::test(start_paused = true)]

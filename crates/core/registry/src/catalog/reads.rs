@@ -123,8 +123,7 @@ impl CallerRegistry {
             let service = state.service(key);
             let mut matching: Vec<ResolvedInstance> = service
                 .as_deref()
-                .map(|service| select_instances(state, service, filter).collect())
-                .unwrap_or_default();
+                .map_or_default(|service| select_instances(state, service, filter).collect());
             if *policy == Policy::LeastLoad {
                 self.shared.fill_loads(&mut matching);
             }
@@ -294,8 +293,7 @@ impl CallerRegistry {
                 .shared
                 .timeline
                 .as_ref()
-                .map(quorate_timeline::Store::stats)
-                .unwrap_or_default(),
+                .map_or_default(quorate_timeline::Store::stats),
         })
     }
 

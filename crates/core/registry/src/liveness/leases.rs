@@ -248,7 +248,7 @@ impl CallerRegistry {
                 id,
                 renewal,
                 ttl,
-                renew_after: ttl.map(|ttl| self.renew_after(ttl)).unwrap_or_default(),
+                renew_after: ttl.map_or_default(|ttl| self.renew_after(ttl)),
             })
         });
         let value = renewed.collect();

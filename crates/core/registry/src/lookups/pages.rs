@@ -71,13 +71,13 @@ impl Lookups {
 
 fn record(Counted { lookup, count, idle }: Counted, state: &State) -> CallerRecord {
     let token = lookup.token.and_then(|id| state.access().token(id));
-    let token = token.map(|token| token.description.to_string()).unwrap_or_default();
+    let token = token.map_or_default(|token| token.description.to_string());
     let client = lookup.client.filter(|_| token.is_empty());
     let mut record = CallerRecord {
         position: 0,
         scope: lookup.scope,
         token,
-        client: client.map(String::from).unwrap_or_default(),
+        client: client.map_or_default(String::from),
         api: lookup.api.to_owned(),
         version: match lookup.versions {
             Versions::Any => String::new(),
@@ -100,7 +100,7 @@ fn position(record: &CallerRecord) -> u64 {
         WatchScope::Prefix(_, prefix) => ("", prefix.as_str()),
         WatchScope::Namespace(_) => ("", ""),
     };
-    let address = record.address.map(|it| it.to_string()).unwrap_or_default();
+    let address = record.address.map_or_default(|it| it.to_string());
     let (api, version, token, client) = (&record.api, &record.version, &record.token, &record.client);
     let fields: [&str; 7] = [service, prefix, api, version, &address, token, client];
     // UTF-8 never contains the separator.

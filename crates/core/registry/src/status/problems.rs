@@ -9,7 +9,7 @@ use quorate_tls::TlsMode;
 use crate::{ListenerSecurity, NodeStatus, registry::Shared};
 
 /// A certificate that expires within this time is a problem. The alert rule has the same limit.
-const CERTIFICATE_TIME_MIN: Duration = Duration::from_secs(7 * 24 * 3_600);
+const CERTIFICATE_TIME_MIN: Duration = Duration::from_hours(7 * 24);
 
 /// The state of the cluster, as one member sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

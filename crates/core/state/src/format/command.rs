@@ -285,15 +285,9 @@ impl TryFrom<CommandV1> for Command {
             CommandV1::ExpireOverrides => Self::ExpireOverrides,
             CommandV1::SetServiceSettings { service, patch, reset } => parse_settings(service, patch, None, reset)?,
             CommandV1::ClaimMember { id, reserved, nonce } => parse_claim(id, reserved, nonce)?,
-            CommandV1::LapseLeases { by, leases } => {
-                finding(by, leases, |by, leases| Self::LapseLeases { by, leases })?
-            }
-            CommandV1::ReviveLeases { by, leases } => {
-                finding(by, leases, |by, leases| Self::ReviveLeases { by, leases })?
-            }
-            CommandV1::LapseRestoredLeases(by, leases) => {
-                finding(by, leases, |by, leases| Self::LapseRestoredLeases { by, leases })?
-            }
+            CommandV1::LapseLeases { by, leases } => parse_lapse(by.try_into()?, leases),
+            CommandV1::ReviveLeases { by, leases } => parse_revival(by.try_into()?, leases),
+            CommandV1::LapseRestoredLeases(by, leases) => parse_restored_lapse(by.try_into()?, leases),
             CommandV1::RecordClientBound(seconds) => Self::RecordUse(crate::RecordedUse::ClientBound(seconds)),
             CommandV1::RecordXdsUse => Self::RecordUse(crate::RecordedUse::Xds),
             CommandV1::RecordMirrorUse(mirror, exists) => mirror.into_command(exists)?,
@@ -437,13 +431,19 @@ fn leases_v1(leases: &[(LeaseId, Revision)]) -> Vec<(u64, u64)> {
     leases.iter().map(|(id, since)| (id.get(), since.get())).collect()
 }
 
-/// Parses what a leader has found out about leases.
-fn finding(
-    by: LeadershipV1,
-    leases: Vec<(u64, u64)>,
-    command: fn(Leadership, Vec<(LeaseId, Revision)>) -> Command,
-) -> Result<Command, InvalidValue> {
-    Ok(command(by.try_into()?, parse_leases(leases)))
+fn parse_lapse(by: Leadership, leases: Vec<(u64, u64)>) -> Command {
+    let leases = parse_leases(leases);
+    Command::LapseLeases { by, leases }
+}
+
+fn parse_revival(by: Leadership, leases: Vec<(u64, u64)>) -> Command {
+    let leases = parse_leases(leases);
+    Command::ReviveLeases { by, leases }
+}
+
+fn parse_restored_lapse(by: Leadership, leases: Vec<(u64, u64)>) -> Command {
+    let leases = parse_leases(leases);
+    Command::LapseRestoredLeases { by, leases }
 }
 
 fn parse_leases(leases: Vec<(u64, u64)>) -> Vec<(LeaseId, Revision)> {

@@ -123,9 +123,9 @@ impl From<&LeaseRecord> for ObjectV1 {
             changed,
             lapsed: record.lapsed().map(LapseStateV1::from),
         };
-        let patterns = record.grantor().map(Grantor::patterns).unwrap_or_default();
+        let patterns = record.grantor().map_or_default(Grantor::patterns);
         let patterns: Vec<Text> = patterns.iter().map(|pattern| pattern.to_string().into()).collect();
-        let roles = record.team().map(role_names).unwrap_or_default();
+        let roles = record.team().map_or_default(role_names);
         if let Some(hash) = record.secret_hash() {
             let (boxed, token) = (Box::new(extended), record.token().map(TokenId::get));
             let object = GuardingV1::LeaseWithSecret(boxed, patterns, token, roles, hash.get(), record.is_abandoned());

@@ -190,7 +190,7 @@ impl Guards {
 
     /// Empty unless the guard of the scope is confined.
     pub(crate) fn faults(&self, scope: &GuardScope) -> &[Fault] {
-        self.confined.get(scope).map(|it| &*it.faults).unwrap_or_default()
+        self.confined.get(scope).map_or_default(|it| &*it.faults)
     }
 
     /// When the first fault of a guard ends, or else its state.

@@ -271,7 +271,7 @@ impl KeyStore {
         let rule = self.longest_depth_rule(key);
         // Of equal lengths, the last one wins.
         let longest = built_in.into_iter().chain(rule).max_by_key(|(len, _)| *len);
-        longest.map(|(_, depth)| depth).unwrap_or_default()
+        longest.map_or_default(|(_, depth)| depth)
     }
 
     /// The length and the depth of the longest prefix of a key with a setting.

@@ -97,7 +97,7 @@ impl LeaseRecord {
     }
 
     fn with_creator(mut self, change: impl FnOnce(&mut Creator)) -> Self {
-        let mut creator = self.creator.take().map(Arc::unwrap_or_clone).unwrap_or_default();
+        let mut creator = self.creator.take().map_or_default(Arc::unwrap_or_clone);
         change(&mut creator);
         self.creator = (creator != Creator::default()).then(|| Arc::new(creator));
         self
@@ -267,7 +267,7 @@ impl LeaseRecord {
     /// How long a key is delayed that is taken from this strict lease. Only a session can exceed the longest TTL of locks.
     pub(crate) fn break_delay_ms(&self) -> u64 {
         let ttl_ms = self.lapses_after_ms().map_or(0, |ms| ms.get().into());
-        let lock_delay = self.strict().map(|strict| strict.lock_delay).unwrap_or_default();
+        let lock_delay = self.strict().map_or_default(|strict| strict.lock_delay);
         break_delay_ms(LOCK_TTL_MS_MAX.min(ttl_ms), lock_delay)
     }
 

@@ -21,9 +21,7 @@ impl State {
     pub(crate) fn objects(&self) -> impl Iterator<Item = ObjectV1> + Send + use<> {
         let bootstrapped = self.bootstrapped.clone();
         let cluster = bootstrapped.as_ref().map(BootstrappedCluster::object);
-        let nonces = bootstrapped
-            .map(|cluster| cluster.member_ids.nonces().clone())
-            .unwrap_or_default();
+        let nonces = bootstrapped.map_or_default(|cluster| cluster.member_ids.nonces().clone());
         let all = |catalog: Catalog| catalog.into_services().flat_map(Service::into_instances);
         let extended_instances = all(self.catalog.clone()).filter(|instance| is_extended(instance));
         let instances = all(self.catalog.clone()).filter(|instance| !is_extended(instance));

@@ -23,7 +23,7 @@ fn refusal(outcome: Outcome) -> String {
         return String::new();
     };
     let first = items.into_iter().find_map(Result::err);
-    first.map(|rejection| rejection.to_string()).unwrap_or_default()
+    first.map_or_default(|rejection| rejection.to_string())
 }
 
 fn instances(team: &str, ids: Range<u64>) -> Command {

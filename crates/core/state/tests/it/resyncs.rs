@@ -57,9 +57,9 @@ fn failure_of_a_large_node_resyncs_all_services_of_its_entry_and_describes_the_e
     let services = [node_key(&name).service_key(), first, second, web()];
     assert_eq!(entry.changes.anew, services.map(resync_of));
     assert!(entry.has_unlisted_events && entry.changes.instances.is_empty());
-    assert!(all_instances(&entry.states.unwrap().0) == earlier);
+    assert_eq!(all_instances(&entry.states.unwrap().0), earlier);
     assert!(all_instances(&node.state).values().all(|it| !it.gets_traffic()));
-    assert!(snapshot_round_trip(&node.state) == node.state);
+    assert_eq!(snapshot_round_trip(&node.state), node.state);
 }
 
 #[test]

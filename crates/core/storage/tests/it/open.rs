@@ -265,7 +265,7 @@ fn damaged_recovery_snapshots_of_sled_are_moved_aside() {
         .map(|entry| entry.unwrap().path())
         .filter(|path| path.file_name().unwrap().to_string_lossy().starts_with("snap."))
         .collect();
-    assert!(!snaps.is_empty());
+    assert_ne!(snaps.len(), 0);
     for snap in &snaps {
         let mut bytes = fs::read(snap).unwrap();
         let middle = bytes.len() / 2;

@@ -59,7 +59,7 @@ fn of_leader(change: &LeaderChange) -> Event {
         Some(previous) => format!("replaced member {} as the leader", label(previous)),
         None => "became the leader".to_owned(),
     };
-    let cause = change.cause.map(|cause| cause.to_string()).unwrap_or_default();
+    let cause = change.cause.map_or_default(|cause| cause.to_string());
     let explanation = with_reason(format!("member {leader} {what} in term {term}"), &cause);
     let event = Event::new(Subject::Cluster, Category::Leader, Kind::Elected, explanation);
     with_members(event, id, change.member.iter().chain(&change.previous))

@@ -290,7 +290,7 @@ fn write_waits_for_the_watchers_of_its_keys_also_after_a_disconnect() {
     assert_eq!(lagging(&store), [true]);
     store.hub.request_progress(&written, revision);
     client.read(&store, usize::MAX);
-    assert!(lagging(&store).is_empty());
+    assert_eq!(lagging(&store), [true; 0]);
 
     drop(client);
     store.write(&[("a/1", Some(2))]);

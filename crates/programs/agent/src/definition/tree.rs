@@ -8,7 +8,7 @@ pub(super) use quorate_files::hcl::{Node, Value};
 use super::Problem;
 
 /// The longest interval or timeout, which excludes overflows.
-const DURATION_MAX: Duration = Duration::from_secs(48 * 3_600);
+const DURATION_MAX: Duration = Duration::from_hours(48);
 
 /// The typed access to a node. `name` is its name in errors.
 pub(super) trait TypedNode {

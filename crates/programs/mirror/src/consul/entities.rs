@@ -207,7 +207,7 @@ impl Entry {
             spec.and_then(|spec| format.item(&key, &spec, weight, health))
         };
         // An instance is copied even if the metadata of its node does not fit, or fits only from feature level 4 on.
-        let node_meta = node.copied_meta().map(|it| it.pairs).unwrap_or_default();
+        let node_meta = node.copied_meta().map_or_default(|it| it.pairs);
         let item = match convert(node_meta) {
             Ok(full) if full.spec.is_large() => {
                 convert(BTreeMap::new()).map(|plain| if plain.spec.is_large() { full } else { plain })

@@ -291,7 +291,7 @@ impl ConsulTarget {
     /// The node needs an address, but each service has its own. The plain node keeps the random id of the registration
     /// that creates it, which identifies the target.
     fn registration(&self, meta: Option<&NodeMeta>) -> Value {
-        let mut pairs = meta.map(|it| it.pairs.clone()).unwrap_or_default();
+        let mut pairs = meta.map_or_default(|it| it.pairs.clone());
         pairs.insert(ORIGIN_KEY.to_owned(), self.origin.to_string());
         let mut body = json!({
             "Node": self.node_name(meta.map_or(PLAIN, |it| it.id)),

@@ -39,7 +39,7 @@ pub(super) fn text<'a>(object: &'a Value, field: &str) -> &'a str {
 
 /// The elements of a list, which Consul omits or writes as `null` if it is empty.
 pub(super) fn elements(list: &Value) -> &[Value] {
-    list.as_array().map(Vec::as_slice).unwrap_or_default()
+    list.as_array().map_or_default(Vec::as_slice)
 }
 
 // === impl Splitter ===

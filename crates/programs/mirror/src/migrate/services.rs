@@ -104,7 +104,7 @@ impl Migration {
 /// Why an instance does not move unchanged, with the advice and the detail.
 fn obstacle(mut entry: Value) -> Option<(Verdict, &'static str, String)> {
     // The mapping omits an instance whose checks fail.
-    let checks = entry.get_mut("Checks").map(Value::take).unwrap_or_default();
+    let checks = entry.get_mut("Checks").map_or_default(Value::take);
     let (checks, service) = (elements(&checks), &entry["Service"]);
     let place = format!("{} on {}", text(service, "ID"), text(&entry["Node"], "Node"));
     if !text(service, "Kind").is_empty() || service["Connect"]["Native"] == true {

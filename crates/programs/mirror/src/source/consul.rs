@@ -362,7 +362,7 @@ impl Reader {
         let (index, mut entries, problem) = match self.api.get::<Vec<Entry>>(&consul::health_path(name), None).await {
             Ok((index, entries)) => (index, entries, None),
             Err(failure) => match failure.refusal {
-                Some(problem) => (0, Vec::new(), Some(problem).filter(|_| is_listed)),
+                Some(problem) => (0, Vec::new(), is_listed.then_some(problem)),
                 None => return Err(failure.error),
             },
         };

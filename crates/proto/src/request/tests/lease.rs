@@ -183,7 +183,7 @@ fn loads_are_set_for_all_leases_or_none() {
     let without_loads = pb::RenewRequest::from(Renew {
         leases: vec![LeaseId::new(7)].try_into().unwrap(),
     });
-    assert!(without_loads.loads.is_empty());
+    assert_eq!(without_loads.loads, [0_u32; 0]);
 }
 
 #[test]

@@ -44,7 +44,7 @@ impl Deadlines {
     pub(super) fn update(&mut self, instance: &ResolvedInstance, now: Duration) {
         let (key, generation) = (instance.key(), instance.instance.generation());
         let before = self.0.remove(key).filter(|before| before.generation == generation);
-        let before = before.map(|before| before.critical).unwrap_or_default();
+        let before = before.map_or_default(|before| before.critical);
         let Some(attributes) = Attributes::of(instance) else {
             return;
         };

@@ -81,7 +81,7 @@ impl Table {
 
     /// The next distinct first text of the rows since `revision`; the lowest one without `previous`.
     pub(crate) fn first_after(&self, revision: Revision, previous: Option<&str>) -> Option<String> {
-        let first = previous.map(|previous| format!("{previous}\0")).unwrap_or_default();
+        let first = previous.map_or_default(|previous| format!("{previous}\0"));
         let lowest: Row = (first.into(), Arc::default(), None);
         let present = self.rows.range(&lowest..).next();
         let removed = self.removed_from(&lowest, revision);

@@ -193,7 +193,7 @@ fn describe(operation: &Operation, failure: VerbFailure) -> String {
             format!("failed to unlock key {key:?}, lock isn't held, or is held by another session")
         }
         (VerbFailure::OtherHolder(current), _) => {
-            let current = current.map(|id| id.to_string()).unwrap_or_default();
+            let current = current.map_or_default(|id| id.to_string());
             format!("failed session check for key {key:?}, current session {current:?} != {session:?}")
         }
         (VerbFailure::InvalidSession, _) => format!("invalid session {session:?}"),

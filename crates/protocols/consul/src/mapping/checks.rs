@@ -25,7 +25,7 @@ const HASHED: &str = "x--";
 
 /// The id of a service's check by default. `number` is that of the check, if there are several.
 pub(crate) fn default_id(service: &str, number: Option<usize>) -> String {
-    let number = number.map(|number| format!(":{number}")).unwrap_or_default();
+    let number = number.map_or_default(|number| format!(":{number}"));
     format!("{DEFAULT}:{service}{number}")
 }
 

@@ -185,7 +185,7 @@ fn node(name: &str, record: Option<&ResolvedInstance>, datacenter: &Arc<str>) ->
     }
     checks.sort_by(|one, other| one.id.cmp(&other.id));
     let non_empty = |map: BTreeMap<String, String>| Some(map).filter(|map| !map.is_empty());
-    let meta = record.map(|record| meta(&record.instance)).unwrap_or_default();
+    let meta = record.map_or_default(|record| meta(&record.instance));
     let tagged_addresses = attributes.tagged_addresses.into_iter();
     let tagged_addresses = tagged_addresses.map(|(tag, tagged)| (tag, tagged.address)).collect();
     let (tagged_addresses, meta) = if attributes.is_external {
@@ -214,9 +214,7 @@ fn node(name: &str, record: Option<&ResolvedInstance>, datacenter: &Arc<str>) ->
         tagged_addresses,
         meta,
         checks,
-        health: record
-            .map(|it| NodeHealth::of(&it.instance, &it.standing))
-            .unwrap_or_default(),
+        health: record.map_or_default(|it| NodeHealth::of(&it.instance, &it.standing)),
         indexes,
     }
 }

@@ -63,7 +63,7 @@ where
     S: IntoIterator<Item = Service>,
     F: Fn(&Check) -> bool,
 {
-    let name = node.map(|node| node.name.clone()).unwrap_or_default();
+    let name = node.map_or_default(|node| node.name.clone());
     let of_node = node
         .into_iter()
         .flat_map(|node| &node.checks)

@@ -175,7 +175,7 @@ impl ProbeFields {
             headers.push((name.clone().try_into()?, values.join(", ").try_into()?));
         }
         let probe = HttpProbe::new(HttpProbeParts {
-            path: optional(&url.path_and_query().map(ToString::to_string).unwrap_or_default())?.unwrap_or_default(),
+            path: optional(&url.path_and_query().map_or_default(ToString::to_string))?.unwrap_or_default(),
             method: if self.method == "HEAD" {
                 HttpMethod::Head
             } else {

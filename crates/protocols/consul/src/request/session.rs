@@ -17,7 +17,7 @@ use crate::{mapping::checks::AGENT_HEALTH, refusal::Refusal};
 pub(crate) const MISSING: &str = "missing session";
 
 const TTL_MIN: Duration = Duration::from_secs(10);
-const TTL_MAX: Duration = Duration::from_secs(86_400);
+const TTL_MAX: Duration = Duration::from_hours(24);
 const LOCK_DELAY_DEFAULT: Duration = Duration::from_secs(15);
 
 /// Consul takes a lock delay of fewer nanoseconds than this for seconds.

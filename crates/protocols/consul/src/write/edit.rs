@@ -414,7 +414,7 @@ fn spelling(address: &str) -> Option<String> {
 }
 
 fn text(value: Option<&impl ToString>) -> String {
-    value.map(ToString::to_string).unwrap_or_default()
+    value.map_or_default(ToString::to_string)
 }
 
 fn endpoint((target, protocol): (&Target, Option<ProtocolName>)) -> Result<Endpoint, InvalidValue> {

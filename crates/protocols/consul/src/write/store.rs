@@ -65,7 +65,7 @@ impl Plan<'_> {
         if !self.has_room_for(&spec) || !self.has_room(times.is_some() && lease.is_none()) {
             return Ok(());
         }
-        let mut unused = before.as_ref().map(|before| self.leases_of(before)).unwrap_or_default();
+        let mut unused = before.as_ref().map_or_default(|before| self.leases_of(before));
         for timer in Timer::needed_by(key, &edit.attributes, spec.checks()) {
             let running = self.restart_timer(&timer)?;
             unused.retain(|other| Some(*other) != running);

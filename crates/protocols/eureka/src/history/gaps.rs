@@ -77,11 +77,7 @@ impl GapsByService {
             record.own = record.own.merged(&gaps);
             return;
         }
-        let previous = self
-            .records
-            .get_prev(service)
-            .map(|(_, it)| it.clone())
-            .unwrap_or_default();
+        let previous = self.records.get_prev(service).map_or_default(|(_, it)| it.clone());
         let own = previous.following().merged(&gaps);
         self.records.insert(service.clone(), Record { own, ..previous });
     }

@@ -131,7 +131,10 @@ fn deltas_repair_caches_while_recent_changes_are_missing() {
     add_and_remove(&mut catalog, native("shop", "last", |_| ()));
     assert!(catalog.history.changes().count() <= CHANGES_MAX);
     assert_eq!(fetch(&catalog, DELTA, &shop)["apps__hashcode"], "UP_16384_REFRESH_1_");
-    assert!(fetch_xml(&catalog, DELTA, &shop) == fetch_xml(&catalog, FULL_DELTA, &shop));
+    assert_eq!(
+        fetch_xml(&catalog, DELTA, &shop),
+        fetch_xml(&catalog, FULL_DELTA, &shop)
+    );
     catalog.expire(RETENTION);
     assert_eq!(fetch(&catalog, DELTA, &shop)["apps__hashcode"], "UP_16384_");
 }

@@ -132,7 +132,7 @@ fn vip_of_another_service_counts_only_as_an_alias() {
         is_secure,
     };
     assert_eq!(vips(vip(false)), ["Shop,Payments"]);
-    assert!(vips(vip(true)).is_empty());
+    assert_eq!(vips(vip(true)).len(), 0);
 }
 
 #[test]

@@ -35,7 +35,7 @@ impl access_server::Access for AccessService {
         Ok(Response::new(pb::CheckAccessResponse {
             header: Some(response::header(header)),
             enforced: is_enforced,
-            token_id: token.as_ref().map(TokenId::to_string).unwrap_or_default(),
+            token_id: token.as_ref().map_or_default(TokenId::to_string),
             roles: roles.iter().map(RoleName::to_string).collect(),
             rules,
             key_rules,
@@ -173,7 +173,7 @@ impl access_server::Access for AccessService {
         Ok(Response::new(pb::ListTokensResponse {
             header: Some(response::header(header)),
             tokens: tokens.collect(),
-            next_page_token: next.as_ref().map(TokenId::to_string).unwrap_or_default(),
+            next_page_token: next.as_ref().map_or_default(TokenId::to_string),
         }))
     }
 
@@ -217,8 +217,8 @@ fn peer_security((member, port): (MemberId, Result<bool, String>)) -> pb::PeerSe
 
 fn refused_caller(caller: RefusedCaller) -> pb::RefusedCaller {
     pb::RefusedCaller {
-        address: caller.address.map(|address| address.to_string()).unwrap_or_default(),
-        token_id: caller.token.as_ref().map(TokenId::to_string).unwrap_or_default(),
+        address: caller.address.map_or_default(|address| address.to_string()),
+        token_id: caller.token.as_ref().map_or_default(TokenId::to_string),
         token_problem: caller.token_problem,
         permission: caller.permission,
         requests: caller.requests,

@@ -67,7 +67,7 @@ impl governance_server::Governance for GovernanceService {
             observed_ms,
             since_ms: observed_ms.map(|ms| now_ms.saturating_sub(ms)),
             members,
-            next_page_token: value.next.map(|number| number.to_string()).unwrap_or_default(),
+            next_page_token: value.next.map_or_default(|number| number.to_string()),
         }))
     }
 
@@ -107,7 +107,7 @@ impl governance_server::Governance for GovernanceService {
         Ok(Response::new(pb::ListServiceMetricsResponse {
             header: Some(response::header(header)),
             services: value.services.into_iter().map(metrics).collect(),
-            next_page_token: value.next.map(|key| key.to_string()).unwrap_or_default(),
+            next_page_token: value.next.map_or_default(|key| key.to_string()),
         }))
     }
 }
@@ -148,7 +148,7 @@ fn caller(caller: ServiceCaller, now_ms: u64) -> pb::Caller {
         name_source: name_source.into(),
         api: record.api,
         version: record.version,
-        address: record.address.map(|address| address.to_string()).unwrap_or_default(),
+        address: record.address.map_or_default(|address| address.to_string()),
         lookups: record.lookups,
         idle_ms,
         last_lookup_at_ms: now_ms.saturating_sub(idle_ms),

@@ -50,7 +50,7 @@ impl keys_server::Keys for KeysService {
         Ok(Response::new(pb::ListKeysResponse {
             header: Some(response::header(header)),
             entries: entries.collect(),
-            next_page_token: value.next.map(String::from).unwrap_or_default(),
+            next_page_token: value.next.map_or_default(String::from),
         }))
     }
 
@@ -112,7 +112,7 @@ impl keys_server::Keys for KeysService {
         Ok(Response::new(pb::ListVersionsResponse {
             header: Some(response::header(header)),
             versions: versions.iter().map(Into::into).collect(),
-            next_page_token: next.map(|revision| revision.to_string()).unwrap_or_default(),
+            next_page_token: next.map_or_default(|revision| revision.to_string()),
         }))
     }
 

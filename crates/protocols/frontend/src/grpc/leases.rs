@@ -114,7 +114,7 @@ impl leases_server::Leases for LeasesService {
         Ok(Response::new(pb::ListLeasesResponse {
             header: Some(response::header(result.header)),
             leases: result.value.leases.iter().map(lease).collect(),
-            next_page_token: result.value.next.as_ref().map(LeaseId::to_string).unwrap_or_default(),
+            next_page_token: result.value.next.as_ref().map_or_default(LeaseId::to_string),
         }))
     }
 
@@ -190,7 +190,7 @@ fn lease(view: &LeaseView) -> pb::Lease {
     let remaining_ms = timing.map(|timing| response::ms(timing.remaining));
     pb::Lease {
         id: id.get(),
-        owner: owner.as_ref().map(Owner::to_string).unwrap_or_default(),
+        owner: owner.as_ref().map_or_default(Owner::to_string),
         incarnation: incarnation.get(),
         ttl_ms: ttl.as_ms(),
         granted_at_ms: *granted_at_ms,
@@ -207,7 +207,7 @@ fn lease(view: &LeaseView) -> pb::Lease {
         locks: response::count(record.key_count()),
         never_lapses: record.lapses_after_ms().is_none(),
         unguarded: record.is_unguarded(),
-        token_id: token.as_ref().map(ToString::to_string).unwrap_or_default(),
+        token_id: token.as_ref().map_or_default(ToString::to_string),
     }
 }
 

@@ -63,7 +63,7 @@ impl mirrors_server::Mirrors for MirrorsService {
             header: Some(response::header(header)),
             copies,
             total: total.try_into().ok(),
-            next_page_token: next.map(|key| key.to_string()).unwrap_or_default(),
+            next_page_token: next.map_or_default(|key| key.to_string()),
         }))
     }
 

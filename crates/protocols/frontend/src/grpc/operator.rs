@@ -147,7 +147,7 @@ impl operator_server::Operator for OperatorService {
             header: Some(response::header(result.header)),
             overrides,
             version_overrides,
-            next_page_token: next.as_ref().map(convert::override_target_to_token).unwrap_or_default(),
+            next_page_token: next.as_ref().map_or_default(convert::override_target_to_token),
         }))
     }
 

@@ -85,7 +85,7 @@ fn laggard(laggard: Laggard) -> parts::Laggard {
 
 fn session(session: LaggingSession) -> parts::Session {
     parts::Session {
-        client_id: session.client.map(String::from).unwrap_or_default(),
+        client_id: session.client.map_or_default(String::from),
         session_id: session.session.map_or(0, SessionId::get),
         address: session.address,
         acknowledged_revision: session.acknowledged.get(),

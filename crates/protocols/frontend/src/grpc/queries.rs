@@ -45,10 +45,7 @@ impl queries_server::Queries for QueriesService {
         let queries: Vec<_> = page.collect();
         Ok(Response::new(pb::ListQueriesResponse {
             header: Some(response::header(header)),
-            next_page_token: queries
-                .get(PAGE_LEN - 1)
-                .map(|last| last.id.clone())
-                .unwrap_or_default(),
+            next_page_token: queries.get(PAGE_LEN - 1).map_or_default(|last| last.id.clone()),
             queries,
         }))
     }

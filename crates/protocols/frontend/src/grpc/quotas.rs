@@ -126,7 +126,7 @@ fn report(header: ResponseHeader, report: UsageReport) -> pb::GetUsageResponse {
         limit,
     });
     let tokens = report.tokens.into_iter().map(|count| pb::TokenUsage {
-        token_id: count.token.map(|id| id.to_string()).unwrap_or_default(),
+        token_id: count.token.map_or_default(|id| id.to_string()),
         name: count.counted.name().to_owned(),
         used: count.used,
         limit: count.limit,

@@ -98,7 +98,7 @@ impl RegistryService {
             header: Some(response::header(header)),
             service_known,
             instances,
-            next_page_token: next.map(String::from).unwrap_or_default(),
+            next_page_token: next.map_or_default(String::from),
             guards: response::guards(&guards),
         })
     }
@@ -324,7 +324,7 @@ impl registry_server::Registry for RegistryService {
             header: Some(response::header(result.header)),
             service_known: result.value.service_known,
             instances,
-            next_page_token: next.map(String::from).unwrap_or_default(),
+            next_page_token: next.map_or_default(String::from),
         }))
     }
 
@@ -360,7 +360,7 @@ impl registry_server::Registry for RegistryService {
         Ok(Response::new(pb::ListServicesResponse {
             header: Some(response::header(result.header)),
             services: result.value.services.into_iter().map(summary).collect(),
-            next_page_token: result.value.next.map(String::from).unwrap_or_default(),
+            next_page_token: result.value.next.map_or_default(String::from),
         }))
     }
 
@@ -383,7 +383,7 @@ impl registry_server::Registry for RegistryService {
             header: Some(response::header(result.header)),
             service_known: page.service_known,
             instances,
-            next_page_token: next.map(String::from).unwrap_or_default(),
+            next_page_token: next.map_or_default(String::from),
         }))
     }
 
@@ -403,7 +403,7 @@ impl registry_server::Registry for RegistryService {
         Ok(Response::new(pb::ListNamespacesResponse {
             header: Some(response::header(header)),
             namespaces: namespaces.collect(),
-            next_page_token: value.next.map(String::from).unwrap_or_default(),
+            next_page_token: value.next.map_or_default(String::from),
         }))
     }
 
@@ -425,7 +425,7 @@ impl registry_server::Registry for RegistryService {
         Ok(Response::new(pb::FindInstancesResponse {
             header: Some(response::header(header)),
             instances,
-            next_page_token: next.map(|key| key.to_string()).unwrap_or_default(),
+            next_page_token: next.map_or_default(|key| key.to_string()),
         }))
     }
 }

@@ -29,7 +29,7 @@ impl xds_server::Xds for XdsService {
         Ok(Response::new(pb::ListXdsClientsResponse {
             header: Some(response::header(header)),
             clients: streams.into_iter().map(client).collect(),
-            next_page_token: next.map(|number| number.to_string()).unwrap_or_default(),
+            next_page_token: next.map_or_default(|number| number.to_string()),
         }))
     }
 }
@@ -43,7 +43,7 @@ fn client(stream: ProxyStatus) -> pb::XdsClient {
         user_agent: stream.client.user_agent,
         address: stream.client.address,
         delta: stream.client.is_delta,
-        token_id: stream.client.token.map(|id| id.to_string()).unwrap_or_default(),
+        token_id: stream.client.token.map_or_default(|id| id.to_string()),
         connected_ms: response::ms(stream.age),
         wildcard: stream.has_wildcard,
         services: texts(&stream.services.0),

@@ -131,7 +131,7 @@ fn record_problems(problems: &[Problem]) {
         gauge!("quorate_problems", "kind" => kind.as_str(), "member_id" => "").set(0.0);
     }
     for problem in problems {
-        let member_id = problem.member.map(|id| id.to_string()).unwrap_or_default();
+        let member_id = problem.member.map_or_default(|id| id.to_string());
         gauge!("quorate_problems", "kind" => problem.kind.as_str(), "member_id" => member_id).increment(1.0);
     }
 }

@@ -235,7 +235,7 @@ impl EventStream {
                 Err(status) => Err(status.into()),
             };
             Some(match event {
-                Ok(event) => (event.text, Some(events).filter(|_| !event.is_last)),
+                Ok(event) => (event.text, (!event.is_last).then_some(events)),
                 Err(failure) => (ended(&failure), None),
             })
         })

@@ -195,7 +195,7 @@ fn handler_that_waits_uses_no_time() {
     let (finish, finished) = tokio::sync::oneshot::channel::<()>();
     let write = test.request_with(account(1), 10, finished.map(drop));
     let mut requests = vec![write];
-    assert!(test.poll(&mut requests).is_empty());
+    assert_eq!(test.poll(&mut requests), [0_u64; 0]);
     requests.extend((0..5).map(|_| test.request(1, 10)));
     assert_eq!(test.poll(&mut requests).len(), 5);
     finish.send(()).unwrap();

@@ -147,7 +147,7 @@ impl PeerRound {
             return self.shared_entry(formation).or(silent);
         };
         let found = self.candidates.len() + 1;
-        let silent = silent.map(|silent| format!("; {silent}")).unwrap_or_default();
+        let silent = silent.map_or_default(|silent| format!("; {silent}"));
         (found < expected).then(|| format!("found {found} of the {expected} nodes of --expect{silent}; {NAME_ADVICE}"))
     }
 

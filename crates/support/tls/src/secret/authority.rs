@@ -13,7 +13,7 @@ use super::{Port, Secret};
 
 /// A certificate is valid from 1970 until this long after it was issued, so that no wrong clock cuts off a member. An
 /// earlier expiry would protect nothing: its key exists only beside the key of the authority.
-const VALID_FOR: Duration = Duration::from_secs(100 * 365 * 24 * 3_600);
+const VALID_FOR: Duration = Duration::from_hours(100 * 365 * 24);
 
 pub(super) struct Authority {
     port: Port,

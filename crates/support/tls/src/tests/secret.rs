@@ -7,7 +7,7 @@ use rustls::pki_types::{CertificateDer, pem::PemObject as _};
 use super::*;
 use crate::secret::{CLUSTER_NAME, Port, Secrets};
 
-const YEAR: Duration = Duration::from_secs(365 * 24 * 3_600);
+const YEAR: Duration = Duration::from_hours(365 * 24);
 
 fn line(digits: &str) -> String {
     digits.repeat(32) + "\n"

@@ -28,7 +28,7 @@ const STEPS: [(&str, bool); 5] = [
 ];
 
 /// An offset of a year exceeds this time, and that of a correct clock does not.
-const MOST_OF_A_YEAR: Duration = Duration::from_secs(300 * 24 * 60 * 60);
+const MOST_OF_A_YEAR: Duration = Duration::from_hours(300 * 24);
 
 /// Runs a member with a wrong wall clock, in these [`STEPS`].
 pub(super) async fn set_wrong_clock(testbed: &Testbed, load: &Load, rng: &mut SmallRng) -> String {

@@ -133,7 +133,7 @@ fn reopened_journal_continues_where_it_ended() {
     let journal = Journal::open(path);
     assert_eq!((journal.seed_or(|| 8), journal.faults(), journal.episodes()), (7, 3, 1));
     assert_eq!(journal.gaps(Failover::Kill), [5, 3]);
-    assert!(journal.gaps(Failover::Pause).is_empty());
+    assert_eq!(journal.gaps(Failover::Pause), [0_u64; 0]);
 }
 
 #[test]

@@ -159,6 +159,6 @@ mod tests {
         let many = (1..=3_000).map(|id| (LeaseId::new(id), Revision::new(id)));
         let entries = pack_entries(many, |_| 0);
         assert_eq!(entries.iter().map(Vec::len).collect::<Vec<_>>(), [1_024, 1_024, 952]);
-        assert!(pack_entries(std::iter::empty(), |_| 0).is_empty());
+        assert_eq!(pack_entries(std::iter::empty(), |_| 0).len(), 0);
     }
 }

@@ -12,7 +12,7 @@ use crate::membership::rules::MembershipRules;
 const GAP_MAX: Duration = Duration::from_millis(500);
 
 /// A member is unreliable while it has lost its vote twice within this time. An operator can react meanwhile.
-pub(super) const LOSSES_KEPT_FOR: Duration = Duration::from_secs(24 * 60 * 60);
+pub(super) const LOSSES_KEPT_FOR: Duration = Duration::from_hours(24);
 
 /// Other spares are preferred for this time after a stall: long enough for their confirmation, even with slow disks.
 const STALL_KEPT_FOR: Duration = Duration::from_secs(30);

@@ -130,7 +130,7 @@ impl Planner<'_> {
                 if may_be_held && !self.owned.contains(&key.name) {
                     self.break_lock(&key, self.transaction.force)?;
                 }
-                let revision = stored.map(PackedEntry::revision).unwrap_or_default();
+                let revision = stored.map_or_default(PackedEntry::revision);
                 self.plan.outcome.revision = self.plan.outcome.revision.max(revision);
                 self.plan.put(stored, key, value, *flags);
             }

@@ -73,7 +73,7 @@ impl Naive {
                 .map(|(check, state)| (probe_subjects(team, instance, check), state.health))
                 .collect()
         };
-        let (old, new) = (probes(before), after.map(probes).unwrap_or_default());
+        let (old, new) = (probes(before), after.map_or_default(probes));
         let is_healthy = |probe: &(_, Health)| probe.1 <= Health::Warning;
         if self.level < 4 || after.map(results) == Some(results(before)) || old.iter().chain(&new).all(is_healthy) {
             return;

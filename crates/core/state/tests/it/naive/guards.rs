@@ -77,7 +77,7 @@ impl Naive {
 
     fn faults(&self, scope: &GuardScope) -> Vec<NaiveFault> {
         let stored = self.guards.iter().find(|stored| stored.scope == *scope);
-        stored.map(|stored| stored.faults.clone()).unwrap_or_default()
+        stored.map_or_default(|stored| stored.faults.clone())
     }
 
     fn is_in_team(&self, instance: &InstanceParts, fault: &NaiveFault) -> bool {

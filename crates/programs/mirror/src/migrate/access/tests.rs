@@ -225,7 +225,7 @@ fn implied_and_lost_rights_are_listed() {
     );
     assert_eq!(translation.lost, ["the rules of \"p1\" for other datacenters"]);
     let sessions = r#"session_prefix "" { policy = "write" }"#;
-    assert!(translate(&[keys, sessions]).unwrap().implied.is_empty());
+    assert_eq!(translate(&[keys, sessions]).unwrap().implied, [""; 0]);
     let reader = translate(&[r#"key_prefix "a" { policy = "read" }"#, sessions]).unwrap();
     assert_eq!(reader.implied, ["list the keys that it may read"]);
     let node = translate(&[r#"service "a" { policy = "read" } node "n" { policy = "write" }"#]).unwrap();

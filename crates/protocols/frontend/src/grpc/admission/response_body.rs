@@ -118,7 +118,7 @@ impl<B> ResponseBody<B> {
     ) -> Self {
         Self {
             inner,
-            shared: shared.map(|SharedFields(bytes)| bytes).unwrap_or_default(),
+            shared: shared.map_or_default(|SharedFields(bytes)| bytes),
             kind,
             recipient,
             responses,

@@ -121,7 +121,7 @@ pub(super) fn member(member: &Member) -> pb::Member {
     };
     pb::Member {
         id: member.id.get(),
-        name: member.info.name.as_ref().map(ToString::to_string).unwrap_or_default(),
+        name: member.info.name.as_ref().map_or_default(ToString::to_string),
         peer_address: member.info.peer_address.to_string(),
         client_address: member.info.client_address.to_string(),
         voter: match member.role {
@@ -132,7 +132,7 @@ pub(super) fn member(member: &Member) -> pb::Member {
         last_heard_ms: member.last_heard.map(ms),
         calling: target_role.into(),
         free_disk_bytes: member.free_disk_bytes,
-        zone: member.info.zone.as_ref().map(ToString::to_string).unwrap_or_default(),
+        zone: member.info.zone.as_ref().map_or_default(ToString::to_string),
         spare: member.info.target_role == TargetRole::Spare && member.role == MemberRole::Learner,
         catch_up: None,
     }

@@ -208,7 +208,7 @@ fn event_to_wire(ListedEvent { record, event, count }: ListedEvent) -> pb::Servi
         at_ms: record.at_ms,
         revision: record.revision.get(),
         kind: kind.into(),
-        rule: event.rule.map(convert::rule_to_wire).unwrap_or_default().into(),
+        rule: event.rule.map_or_default(convert::rule_to_wire).into(),
         explanation: event.explanation.into_owned(),
         namespace: text(event.subject.namespace()),
         service: service.to_owned(),
@@ -245,5 +245,5 @@ fn target_to_wire(id: String, target: Target) -> pb::TrafficTarget {
 }
 
 fn text(value: Option<impl ToString>) -> String {
-    value.map(|value| value.to_string()).unwrap_or_default()
+    value.map_or_default(|value| value.to_string())
 }

@@ -84,7 +84,7 @@ async fn open(
     let watcher = Watcher {
         client: open.client,
         session: open.session,
-        address: call.address().map(|address| address.to_string()).unwrap_or_default(),
+        address: call.address().map_or_default(|address| address.to_string()),
     };
     let opened = (call.registry()).watch_keys((watcher, open.progress_interval.as_duration()), scope, from);
     let opened = stopping.run_until_cancelled(opened).await.ok_or_else(member_stopping)?;
@@ -175,7 +175,7 @@ fn part_to_wire(part: &KeyPart) -> Update {
         part: part.number,
         more: part.has_more,
         entries: part.versions.iter().map(Into::into).collect(),
-        reason: part.reset.map(reset_reason).unwrap_or_default().into(),
+        reason: part.reset.map_or_default(reset_reason).into(),
     };
     match part.reset {
         Some(_) => Update::Reset(message),

@@ -65,7 +65,7 @@ fn pages_stay_within_the_limit_and_contain_all_instances() {
             header: Some(header(some_header())),
             service_known: true,
             instances: instances.clone(),
-            next_page_token: next.map(String::from).unwrap_or_default(),
+            next_page_token: next.map_or_default(String::from),
         };
         assert!(message.encoded_len() <= len_max, "{}", message.encoded_len());
         if more {

@@ -120,7 +120,7 @@ where
     let watcher = Watcher {
         client,
         session,
-        address: call.address().map(|address| address.to_string()).unwrap_or_default(),
+        address: call.address().map_or_default(|address| address.to_string()),
     };
     let (header, mut watch) = call.registry().watch(watcher).map_err(status)?;
     watch.set_progress_interval(progress_interval.as_duration());

@@ -113,7 +113,7 @@ fn render(services: &[(ServiceKey, ServiceMetrics)]) -> String {
         line(format_args!("# HELP {name} {description}\n# TYPE {name} {kind}"));
         for (ServiceKey { namespace, service }, metrics) in services.iter().take(SERVICES_MAX) {
             for (state, value) in series(metrics) {
-                let state = state.map(|state| format!(",state=\"{state}\"")).unwrap_or_default();
+                let state = state.map_or_default(|state| format!(",state=\"{state}\""));
                 line(format_args!(
                     "{name}{{namespace=\"{namespace}\",service=\"{service}\"{state}}} {value}"
                 ));

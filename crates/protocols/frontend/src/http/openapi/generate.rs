@@ -253,7 +253,7 @@ fn path_schema(field: &FieldDescriptor) -> Json {
 /// Lower camel case, and unique: variants of a route have the value that they set, or the namespace, in their names.
 fn operation_id(path: &str, method: &str, fixed: Option<&str>) -> String {
     let (first, rest) = method.split_at(1);
-    let fixed = fixed.map(|value| format!("-{value}")).unwrap_or_default();
+    let fixed = fixed.map_or_default(|value| format!("-{value}"));
     let namespace = if path.contains("{namespace}") {
         "-in-namespace"
     } else if path == "/v1/events" {

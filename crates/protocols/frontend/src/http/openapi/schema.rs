@@ -28,11 +28,9 @@ pub(super) enum Direction {
 /// The comment on the element at `path` in its file, as one line.
 pub(super) fn comment(file: &FileDescriptor, path: &[i32]) -> String {
     let info = file.file_descriptor_proto().source_code_info.as_ref();
-    let locations = info.map(|info| info.location.as_slice()).unwrap_or_default();
+    let locations = info.map_or_default(|info| info.location.as_slice());
     let location = locations.iter().find(|location| location.path == path);
-    let comment = location
-        .map(|location| location.leading_comments().trim())
-        .unwrap_or_default();
+    let comment = location.map_or_default(|location| location.leading_comments().trim());
     comment.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 

@@ -19,7 +19,7 @@ pub(super) fn endpoint(address: &str, port: Option<&str>) -> Result<Endpoint, In
     Ok(Endpoint {
         address: address.host().to_string(),
         port: address.port().get().into(),
-        protocol: scheme.map(UrlScheme::as_str).unwrap_or_default().to_owned(),
+        protocol: scheme.map_or_default(UrlScheme::as_str).to_owned(),
     })
 }
 
