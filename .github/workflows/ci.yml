@@ -48,9 +48,6 @@ jobs:
       - run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           rustup component add clippy rustfmt
-      - uses: actions/setup-python@v6
-        with:
-          python-version-file: .python-version
       - uses: actions/setup-node@v6
         with:
           node-version: 26
@@ -58,6 +55,10 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
+      - name: Install Python
+        run: |
+          micromamba create --yes --quiet --prefix /opt/python --channel conda-forge "python=$(cat .python-version)"
+          echo /opt/python/bin >>"$GITHUB_PATH"
       - uses: actions/cache@v4
         with:
           path: target/releases

@@ -8,6 +8,7 @@ import logging
 import os
 import secrets
 import socket
+import sys
 import threading
 import time
 from collections.abc import Iterable, Iterator, Mapping
@@ -107,6 +108,8 @@ class BaseWatch(Iterator[V]):
         self.close()
 
     def __del__(self) -> None:
+        if self._exchange and not self._closed and self._process == os.getpid() and not sys.is_finalizing():
+            self._end(self._exchange)
         self._disconnect()
 
     def close(self) -> None:

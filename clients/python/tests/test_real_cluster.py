@@ -104,8 +104,9 @@ class Calls(TestCase):
 
     def test_drain_does_not_wait_for_a_caller_that_has_exited(self) -> None:
         with self.registry.register("called", "10.0.0.5", 80) as registration:
-            program = f"import quorate; cache = quorate.Quorate({self.cluster.addresses}).cache('called'); cache.resolve()"
-            subprocess.run([sys.executable, "-c", program], cwd=support.SOURCE, check=True)
+            for call in ("cache = registry.cache('called'); cache.resolve()", "for _ in registry.watch('called'): break"):
+                program = f"import quorate\nregistry = quorate.Quorate({self.cluster.addresses})\n{call}"
+                subprocess.run([sys.executable, "-c", program], cwd=support.SOURCE, check=True)
             registration.drain(wait=True, timeout=5)
 
     def test_instance_of_a_killed_process_disappears(self) -> None:

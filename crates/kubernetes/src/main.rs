@@ -109,8 +109,7 @@ fn start_log(level: Level, format: LogFormat) {
 mod tests {
     fn section<'a>(manifest: &'a str, name: &str) -> Vec<&'a str> {
         let lines = manifest.lines().skip_while(|line| *line != name);
-        let lines = lines.take_while(|line| !line.is_empty());
-        lines.filter(|line| !line.starts_with("rust-version")).collect()
+        lines.take_while(|line| !line.is_empty()).collect()
     }
 
     #[test]

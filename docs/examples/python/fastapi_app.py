@@ -18,10 +18,10 @@ payments = registry.cache("payments")
 async def lifespan(_: FastAPI) -> AsyncIterator[None]:
     async with registry.register("shop", os.environ["ADDRESS"], int(os.environ["PORT"]), background=True):
         yield
+    await payments.close()
 
 
-app = FastAPI()
-app.router.lifespan_context = lifespan  # From FastAPI 0.93 on: FastAPI(lifespan=lifespan)
+app = FastAPI(lifespan=lifespan)
 
 
 @app.get("/")

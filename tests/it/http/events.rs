@@ -114,3 +114,17 @@ async fn writes_do_not_wait_for_a_watch_that_its_client_has_ended() {
         assert_eq!(written["propagation"]["laggardCount"], 0, "{written}");
     }
 }
+
+#[tokio::test]
+async fn writes_do_not_wait_for_a_closed_page() {
+    let cluster = Cluster::start(1).await;
+    let http = HttpApi::of(cluster.member(1));
+    let mut events = http.with("x-quorate-page", "1").events("/v1/watch").await;
+    events.next_of("reset").await;
+    register(&http, "a", "").await;
+    assert_eq!(ids(&events.next_of("batch").await), ["a"]);
+    drop(events);
+    let path = "/v1/services/web/instances/a/drain?propagate.timeoutMs=5000";
+    let drained = http.send("POST", path, "").await.ok();
+    assert_eq!(drained["propagation"]["laggardCount"], 0, "{drained}");
+}

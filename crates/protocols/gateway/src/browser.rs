@@ -20,7 +20,7 @@ const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 const FETCH_MODE: HeaderName = HeaderName::from_static("sec-fetch-mode");
 
 /// The web interface sends this header. A page of another site would need a permission that members never give (CORS).
-pub(crate) const OWN_PAGE: HeaderName = HeaderName::from_static("x-quorate-page");
+pub const OWN_PAGE: HeaderName = HeaderName::from_static("x-quorate-page");
 
 /// The `User-Agent` of each browser contains one of these. An image is requested without any other mark.
 const ENGINES: [&str; 2] = ["AppleWebKit/", "Gecko/"];

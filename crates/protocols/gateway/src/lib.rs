@@ -38,6 +38,7 @@ mod unread;
 mod workers;
 
 pub use bodies::{BodyMemory, ReadBody, RequestBody, SMALL_BODY_LEN_MAX};
+pub use browser::OWN_PAGE;
 pub use call::Call;
 pub use compression::accepts_gzip;
 pub use connection::{ClientConnection, StreamPermit};

@@ -26,7 +26,7 @@ use tokio::{
 /// How long a read may take if its client has closed the connection. Longer reads usually wait for changes.
 const READ_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// The same for a write: enough for its default deadline and the default wait for its propagation.
+/// The same for a write: enough for its default deadline.
 const WRITE_TIME_MAX: Duration = Duration::from_secs(15);
 
 /// The interval at which a server notes that it runs.

@@ -105,7 +105,7 @@ impl CallerRegistry {
             member: self.shared.consensus.identity().member_id,
             session: None,
             problem: format!(
-                "{place} still gets traffic in other namespaces, such as for {first}: include all namespaces"
+                "{place} still gets traffic in other namespaces, such as for {first}: include them, as `--all-namespaces` does"
             ),
         })
     }

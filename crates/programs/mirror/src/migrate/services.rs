@@ -23,7 +23,8 @@ use crate::{
 const MESH: &str = "Quorate has no service mesh: let programs call each other directly or through xDS, and deregister \
                     the proxies and gateways";
 const TOO_LARGE: &str = "they are invalid in Quorate, or exceed a limit: change their registration";
-const UNCHECKED: &str = "nodes do not fail in Quorate, so an instance without a check outlives its host: add a check";
+const UNCHECKED: &str =
+    "nodes do not fail in Quorate, so an instance without a check may outlive its host: add a check";
 const EXTERNAL: &str =
     "no agent has registered them, and `copy` does not: repeat their /v1/catalog/register in Quorate";
 const NODE_NAME: &str = "their address is the name of a node, which Quorate may not know: register an IP address";

@@ -16,7 +16,7 @@ use http::{
     header::{CACHE_CONTROL, CONTENT_TYPE},
 };
 use prost::Message as _;
-use quorate_gateway::{Call, WAITING_LEN_MIN};
+use quorate_gateway::{Call, OWN_PAGE, WAITING_LEN_MIN};
 use quorate_model::InvalidValue;
 use quorate_proto::{
     convert::InvalidField,
@@ -91,7 +91,12 @@ pub(super) async fn events(
     let later = stream::unfold(receiver, |mut receiver| async move {
         Some((receiver.recv().await??, receiver))
     });
-    let requests = stream::iter(requests).chain(later);
+    let requests = if !is_of_keys && http.head.headers.contains_key(OWN_PAGE) {
+        // The web interface calls no instance. Without `Open` and acknowledgements, no write waits for it after its end.
+        stream::iter(requests).skip(1).left_stream()
+    } else {
+        stream::iter(requests).chain(later).right_stream()
+    };
     let mut events = EventStream {
         messages: http.rpc.open(method, requests).await?,
         requests: sender,

@@ -40,7 +40,7 @@ export function openCatalog() {
     redraw();
   };
   port.postMessage({
-    watch: { address: url("watch", { include: "all", clientId: "ui", namespace: namespace() }), token: token() },
+    watch: { address: url("watch", { include: "all", namespace: namespace() }), token: token() },
   });
   addEventListener("pagehide", () => port?.postMessage({}));
 }
