@@ -101,11 +101,10 @@ fn find_or_build() -> Option<PathBuf> {
 
 /// Directory of the current build profile.
 fn profile_directory() -> PathBuf {
-    // The path is `<target>/<profile>/deps/<test binary>`.
     let test = env::current_exe().expect("the path of this program is known");
-    let directory = test.ancestors().nth(2);
+    let directory = test.ancestors().find(|path| path.join(".cargo-lock").exists());
     directory
-        .expect("cargo puts test binaries into <profile>/deps")
+        .expect("cargo puts test binaries below <target>/<profile>")
         .to_owned()
 }
 
