@@ -1,7 +1,5 @@
 """The client: the methods that most programs need."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterable, Mapping
 from typing import Any

@@ -12,7 +12,7 @@ import threading
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 
-from support import SOURCE, RealCluster, TestCase, unused_address
+from support import SOURCE, RealCluster, TestCase, free_base_port
 
 from quorate import Quorate
 
@@ -31,7 +31,8 @@ class Recipes(TestCase):
         cls.registry.request("PUT", "/v1/services/payments/instances/a", payments)
 
     def setUp(self):
-        self.address = unused_address()
+        # Any outgoing connection can take a port of the system's range before the server binds it.
+        self.address = f"127.0.0.1:{free_base_port(19700) + 1}"
         self.port = self.address.partition(":")[2]
         directory = tempfile.TemporaryDirectory()
         self.addCleanup(directory.cleanup)

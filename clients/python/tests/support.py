@@ -77,8 +77,12 @@ class Member:
                 text = self.rfile.read(int(self.headers.get("Content-Length", 0)))
                 body = json.loads(text) if text else None
                 call = Call(self.command, url.path, parse_qs(url.query), dict(self.headers), body)
-                member.calls.append(call)
-                response = respond(call) if callable(respond) else respond
+                if call.path.startswith("/v1/watch/sessions/"):
+                    # The end of a watch arrives from another thread, at any time.
+                    response: Any = {}
+                else:
+                    member.calls.append(call)
+                    response = respond(call) if callable(respond) else respond
                 if response is SILENCE:
                     member._stopped.wait()
                 if response in (SILENCE, CLOSE):
@@ -186,7 +190,7 @@ class RealCluster:
     def __init__(self, *arguments: str, lowest_port: int = 18700) -> None:
         self._directory = tempfile.TemporaryDirectory()
         self.data = Path(self._directory.name)
-        self._base_port = _free_base_port(lowest_port)
+        self._base_port = free_base_port(lowest_port)
         self._arguments = arguments
         self.start()
 
@@ -227,7 +231,7 @@ class RealCluster:
         self._process.stdout.close()
 
 
-def _free_base_port(lowest: int) -> int:
+def free_base_port(lowest: int) -> int:
     """Returns a base port for `quorate dev`, outside the range that systems use for outgoing connections."""
     for base in range(lowest, 19900, 10):
         try:

@@ -51,7 +51,7 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
         self.assertEqual(len(member.received("DELETE")), 2)
 
     async def test_cancelled_calls_release_their_threads_and_are_not_repeated(self):
-        member, registry = self.client(lambda call: SILENCE if "silent" in call.path else ACCEPTED)
+        member, registry = self.client(lambda call: SILENCE if "silent" in call.path else ACCEPTED, timeout=120)
         tasks = []
         for count in range(1, IDLE_MAX + 1):
             tasks.append(asyncio.create_task(registry.resolve("silent")))

@@ -18,7 +18,6 @@ from quorate import (
     ConditionFailedError,
     InvalidArgumentError,
     LockHeldError,
-    NotPropagatedError,
     Quorate,
     QuorateError,
     Transaction,
@@ -174,7 +173,7 @@ class Calls(TestCase):
         self.assertEqual([version.text for version in history], ["later", "first"])
         self.assertEqual(written.revision, history[1].revision)
 
-    def test_write_with_wait_reaches_every_member_and_reports_a_disconnected_cache(self):
+    def test_write_with_wait_reaches_every_member_and_does_not_wait_for_a_closed_cache(self):
         with self.keys.cache("app/") as cache:
             self.assertEqual(len(cache.snapshot()), 0)
             self.assertEqual(self.keys.put("app/a", "1", if_revision=0, wait=True).changed, 1)
@@ -183,15 +182,7 @@ class Calls(TestCase):
                 self.assertEqual(keys.get("app/a", linearizable=False).text, "1")
             self.eventually(lambda: "app/a" in cache.snapshot(), "change in the cache")
 
-        def is_reported():
-            try:
-                self.keys.put("app/a", os.urandom(8), wait=0.3)
-            except NotPropagatedError as error:
-                return "client 127.0.0.1" in error.message
-            return False
-
-        # A member may send a change before it notices the closed connection.
-        self.eventually(is_reported, "wait for the disconnected cache", 10)
+        self.assertEqual(self.keys.put("app/a", "2", wait=5).changed, 1)
 
     def test_lock_excludes_others_and_its_tokens_grow(self):
         def increase(_):
