@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_model::client_bounds;
 use quorate_tests::{Cluster, Program, READY_WITHIN, SETTLED_WITHIN, ensure, eventually, report_figure};
 use rustix::process::Signal;
 use tokio::time::{Instant, sleep};
@@ -25,8 +26,15 @@ const RECOVERY_MAX: Duration = Duration::from_secs(3);
 
 async fn drain_and_stop(host: &Host, port: u16, backend: &mut Program) {
     let id = format!("--id={port}");
-    host.run_ok(&["drain", "web", &id, "--wait", "--wait-timeout=60s"])
-        .await;
+    // After the restart of a member, the wait lasts for the bound of gRPC, which is longer than a command of a test.
+    let deadline = Instant::now() + client_bounds::GRPC_XDS + SETTLED_WITHIN;
+    loop {
+        let drain = host.run(&["drain", "web", &id, "--wait", "--wait-timeout=30s"]).await;
+        if drain.code() != Some(4) || Instant::now() > deadline {
+            drain.exited_with(0);
+            break;
+        }
+    }
     backend.process.signal(Signal::TERM);
     backend.process.wait_for_exit(READY_WITHIN).await;
 }
