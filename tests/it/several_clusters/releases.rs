@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use quorate_model::{FeatureLevel, Liveness, limits};
 use quorate_tests::{Program, Release, SETTLED_WITHIN, Site, Wan, ensure, eventually, run_program, service};
 use serde_json::Value;
+use tokio::time::sleep;
 
 use super::{
     drains::Drain,
@@ -194,7 +195,11 @@ async fn releases_are_sources_of_mirrors() {
     }
 
     // The copies lapse within this time, unless the progress markers of a release make the mirror renew them.
-    wait_for_rest(&[&target], Duration::from_millis(limits::COPY_TTL_MS) + REST).await;
+    wait_for_rest(&[&target], REST).await;
+    let before = target.last_log_index().await;
+    sleep(Duration::from_millis(limits::COPY_TTL_MS) + REST).await;
+    // The leader records its time every 15 s.
+    assert!(target.last_log_index().await <= before + 2);
     let client = target.cluster.client();
     let all = client.list_instances(&service("web")).await.unwrap().value.instances;
     let live = all.iter().filter(|instance| instance.liveness() == Liveness::Live);

@@ -15,7 +15,7 @@ use std::{
 
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
-    KeyPair, date_time_ymd,
+    KeyPair, KeyUsagePurpose, date_time_ymd,
 };
 
 /// The name for which the certificates of peers are valid.
@@ -157,6 +157,8 @@ impl Authority {
     fn issue(&self, name: &str, names: &[&str], purposes: &[ExtendedKeyUsagePurpose], validity: Validity) -> Issued {
         let mut params = params(name, names);
         params.extended_key_usages = purposes.to_vec();
+        // Python requires it.
+        params.use_authority_key_identifier_extension = true;
         if let Validity::Expired = validity {
             params.not_after = date_time_ymd(2_000, 1, 1);
         }
@@ -177,6 +179,7 @@ pub fn year(year: i32) -> Duration {
 fn authority_params(name: &str, years: Range<i32>) -> CertificateParams {
     let mut params = params(name, &[]);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     (params.not_before, params.not_after) = (date_time_ymd(years.start, 1, 1), date_time_ymd(years.end, 1, 1));
     params
 }

@@ -2,11 +2,11 @@
 
 use std::{ops::Range, time::Duration};
 
-use quorate_client::{Client, ClusterResponse, Instances};
+use quorate_client::{Client, ClusterResponse, Instances, Registration};
 use quorate_model::{Consistency, Filter, GuardScope, Liveness, ResolvedInstance};
 use quorate_tests::{
-    Cluster, LeaseHolders, Process, Proxy, READY_WITHIN, SETTLED_WITHIN, TrafficMode, ensure, eventually,
-    report_figure, service,
+    Cluster, LeaseHolders, Proxy, READY_WITHIN, SETTLED_WITHIN, TrafficMode, ensure, eventually, id, parts,
+    registration, report_figure, service,
 };
 use tokio::time::{Instant, sleep};
 
@@ -107,18 +107,18 @@ async fn guard_keeps_instances_available_while_most_lease_holders_are_silent() {
     );
 }
 
-/// Starts processes that keep an instance each, and that reach the cluster through `network`.
-fn start_instances(cluster: &Cluster, network: &Proxy, ports: Range<u16>) -> Vec<Process> {
-    let mut processes = Vec::new();
+/// Keeps instances registered, each by a client that reaches the cluster only through `network`.
+async fn start_instances(cluster: &Cluster, network: &Proxy, ports: Range<u16>) -> Vec<Registration> {
+    let mut registrations = Vec::new();
     for port in ports {
-        let place = format!("--id={port} --address=10.0.0.1 --port={port}");
-        let line = format!(
-            "register web {place} --ttl=5s --keep-alive --endpoints={}",
-            network.address()
-        );
-        processes.push(Process::start(cluster.files(), &port.to_string(), line.split(' ')));
+        let client = cluster
+            .client_builder_through(0, |_| network.address())
+            .build()
+            .unwrap();
+        let builder = client.registration(service("web"), id(&port.to_string()), registration(parts(port)));
+        registrations.push(builder.open().await.unwrap());
     }
-    processes
+    registrations
 }
 
 async fn wait_for_counts(cluster: &Cluster, expected: [usize; 2]) {
@@ -139,8 +139,8 @@ async fn wait_for_counts(cluster: &Cluster, expected: [usize; 2]) {
 async fn partition_leaves_a_service_its_minimum_and_empties_no_response() {
     let cluster = Cluster::start(1).await;
     let [most, rest] = [(); 2].map(|()| Proxy::start(cluster.member(1).addresses().client));
-    let _most = start_instances(&cluster, &most, 1..10);
-    let _rest = start_instances(&cluster, &rest, 10..11);
+    let _most = start_instances(&cluster, &most, 1..10).await;
+    let _rest = start_instances(&cluster, &rest, 10..11).await;
     wait_for_counts(&cluster, [10, 0]).await;
 
     most.set_both(TrafficMode::BlackHole);

@@ -12,7 +12,10 @@ use quorate_model::limits::REQUEST_LEN_MAX;
 use quorate_proto::DESCRIPTORS;
 use quorate_tests::report_figure;
 use serde_json::{Value, json};
-use tokio::{task::JoinSet, time::sleep};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep},
+};
 
 use super::{Fixture, instance};
 use crate::{grpc_api::wire::Api, http::client::HttpApi};
@@ -20,6 +23,9 @@ use crate::{grpc_api::wire::Api, http::client::HttpApi};
 const CONCURRENT: usize = 32;
 const GROWTH_MIB_MAX: u64 = 128;
 const TTL: Duration = Duration::from_secs(2);
+
+/// The leader records its time this often while leases exist.
+const STAMP_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The longest body that a member accepts, and the longest one that it reads from every caller with a token.
 const BODY_LENS: [usize; 2] = [REQUEST_LEN_MAX, quorate_gateway::SMALL_BODY_LEN_MAX];
@@ -45,7 +51,9 @@ async fn no_route_lets_a_caller_without_rights_take_memory_or_cause_a_lapse() {
     let token = fixture.token("nobody", &[]).await;
     let mut renewals = JoinSet::new();
     renewals.spawn(renew_forever(fixture.admin(), register_service(&fixture).await));
-    let (revision, memory) = (revision(&fixture).await, fixture.memory());
+    let started_at = Instant::now();
+    let first = revision(&fixture).await;
+    let memory = fixture.memory();
 
     let mut count = 0;
     for token in [None, Some(token.as_str())] {
@@ -56,11 +64,9 @@ async fn no_route_lets_a_caller_without_rights_take_memory_or_cause_a_lapse() {
             route.flood(&fixture, token).await;
             let (name, growth) = (operation.name, fixture.peak_memory() - memory);
             assert!(growth <= GROWTH_MIB_MAX, "{name}: {growth} MiB");
-            assert_eq!(
-                self::revision(&fixture).await,
-                revision,
-                "{name} caused a lapse or a write"
-            );
+            let entries = revision(&fixture).await - first;
+            let stamps = started_at.elapsed().as_secs() / STAMP_INTERVAL.as_secs();
+            assert!(entries <= stamps + 1, "{name} caused a lapse or a write");
             count += 1;
         }
     }
@@ -109,11 +115,10 @@ async fn renew_forever(admin: HttpApi, lease: Value) {
 }
 
 /// Changes with each write, and with each lapse.
-async fn revision(fixture: &Fixture) -> Value {
+async fn revision(fixture: &Fixture) -> u64 {
     let path = format!("/v1/services/{SERVICE}/instances/leased");
     let found = fixture.admin().get(&path).await.ok();
-    assert!(!found["header"]["revision"].is_null(), "{found}");
-    found["header"]["revision"].clone()
+    found["header"]["revision"].as_u64().expect("a number")
 }
 
 // === impl Route ===

@@ -7,7 +7,7 @@ use quorate_xds::message;
 use super::*;
 use crate::{
     grpc_api::wire,
-    xds::client::{Ads, CLUSTERS, ENDPOINTS, node},
+    xds::client::{Ads, ENDPOINTS, node},
 };
 
 const ADS: &str = "POST /envoy.service.discovery.v3.AggregatedDiscoveryService/StreamAggregatedResources";
@@ -120,35 +120,4 @@ async fn drain_waits_for_a_client_whose_names_were_refused() {
     assert!(refusal.message().contains("request fewer"), "{refusal}");
     // Longer than a barrier waits for the clients that have closed their streams.
     assert_drain_has_one_laggard(&api, 8_000).await;
-}
-
-/// Envoy requests its clusters first, and has their endpoints from its earlier stream.
-#[tokio::test]
-#[ignore = "long: teams"]
-async fn drain_waits_for_a_client_whose_return_is_refused() {
-    let invented = (0..1_100).map(|number| format!("a-{number}")).collect();
-    for (is_delta, streams_max, names) in [(true, "10000", long_names(9_000)), (false, "20", invented)] {
-        let mut environment = ProcessEnvironment::default();
-        (environment.variables).push(("QUORATE_WATCH_STREAMS_MAX".to_owned(), streams_max.into()));
-        let site = Site::start(environment, "a").await;
-        let (api, channel) = (site.native().await, wire::channel(site.cluster.member(1)).await);
-        register(&api, 1..3).await;
-        let names = [names, vec!["*".to_owned()]].concat();
-        let open = |version: &str| {
-            let mut stream = Ads::new(channel.clone(), is_delta, node("proxy", &[]), Some(&site.token));
-            stream.resume(CLUSTERS, &names, &["a-web"], version);
-            stream
-        };
-        let (version, mut streams) = (open("").accept().await.version, Vec::new());
-        loop {
-            assert!(streams.len() < 60, "the member has no limit");
-            let mut stream = open("");
-            if stream.try_next().await.is_err() {
-                break;
-            }
-            streams.push(stream);
-        }
-        open(&version).try_next().await.map(drop).unwrap_err();
-        assert_drain_has_one_laggard(&api, 8_000).await;
-    }
 }

@@ -96,7 +96,8 @@ async fn canary_version_with_weight_33_gets_a_tenth_of_the_calls_and_none_after_
     let host = Host::of(&cluster);
     let _backend = host.backend(9_000..=9_003).await;
     let command = ["override", "set", "web", "--version=2.0", "--reason=test", "--wait"];
-    host.run_ok(&[&command[..], &["--weight=33", "--in-advance"]].concat()).await;
+    host.run_ok(&[&command[..], &["--weight=33", "--in-advance"]].concat())
+        .await;
     for port in 9_000..=9_002 {
         register(&host, "web", port, &["--version=1.0"]).await;
     }
