@@ -5,7 +5,7 @@
 # its peer port on loopback. deploy/compose.yaml runs three nodes.
 # The image also contains quorate-kubernetes, which the Helm chart runs.
 
-FROM rust:1-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /src
 COPY . .
 RUN rustup component add llvm-tools && deploy/pgo/build
@@ -13,7 +13,7 @@ RUN cargo build --release --locked --package quorate-kubernetes --manifest-path 
 # The image contains only the binaries, the libraries that they need, certificates and licences: no shell and no package manager.
 RUN install -D --strip --target-directory /image/usr/bin target/pgo/quorate target/release/quorate-kubernetes \
     && cp --parents --dereference $(ldd /image/usr/bin/* | grep -v ':$' | grep --only-matching '/[^ ]*' | sort -u) \
-        /etc/nsswitch.conf /etc/ssl/certs/ca-certificates.crt \
+        /etc/ld.so.cache /etc/nsswitch.conf /etc/ssl/certs/ca-certificates.crt \
         /usr/share/doc/libc6/copyright /usr/share/doc/libgcc-s1/copyright /usr/share/doc/ca-certificates/copyright \
         /usr/share/common-licenses/* /image/ \
     && install -D --mode=0644 LICENSE /image/usr/share/doc/quorate/LICENSE \

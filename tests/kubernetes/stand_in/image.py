@@ -24,7 +24,7 @@ class Image:
         libraries = set()
         for name, binary in binaries.items():
             libraries.update(re.findall(r"/\S+", run("ldd", shutil.copy(binary, self.programs / name))))
-        run("cp", "--parents", "--dereference", *libraries, "/etc/nsswitch.conf", root)
+        run("cp", "--parents", "--dereference", *libraries, "/etc/ld.so.cache", "/etc/nsswitch.conf", root)
         (root / "tmp").mkdir()
 
         last_stage = (REPOSITORY / "deploy/Dockerfile").read_text().split("\nFROM ")[-1]
