@@ -53,7 +53,7 @@ async fn list_counts_only_with_all_its_pages() {
     server.respond(page(7, "more", &[object("api", 6)]));
     server.fail(500, "etcd is down");
     drop(watch);
-    assert!(follow(&mut cache, 1).await.is_empty());
+    assert_eq!(follow(&mut cache, 1).await, [""; 0]);
     assert!(!cache.is_current() && cache.get("web").is_some() && cache.get("api").is_none());
     assert_eq!(cache.problem().unwrap().reason, Reason::Unavailable);
     assert!(server.requests()[3].0.contains("continue=more"));
@@ -85,7 +85,7 @@ async fn list_without_permission_to_watch_is_not_current() {
     server.respond(page(5, "", &[object("web", 3)]));
     server.fail(403, "User \"sync\" cannot watch resource \"services\"");
     let mut cache = Cache::new(server.collection(Kind::Service), None);
-    assert!(follow(&mut cache, 1).await.is_empty());
+    assert_eq!(follow(&mut cache, 1).await, [""; 0]);
     assert!(!cache.is_current());
     assert_eq!(cache.problem().unwrap().reason, Reason::Denied);
 }
@@ -110,7 +110,7 @@ async fn watches_that_end_on_time_keep_the_cache_current_without_a_list() {
 #[tokio::test(start_paused = true)]
 async fn hanging_watch_ends_the_current_state_and_keeps_the_objects() {
     let (_server, mut cache, _watch) = listed().await;
-    assert!(follow(&mut cache, 20).await.is_empty());
+    assert_eq!(follow(&mut cache, 20).await, [""; 0]);
     assert!(!cache.is_current() && cache.get("web").is_some());
     assert!(cache.problem().unwrap().message.contains("hangs"));
 }
@@ -144,7 +144,7 @@ async fn earlier_events_do_not_undo_the_response_to_a_write() {
     send(&watch, "MODIFIED", &object("web", 6));
     send(&watch, "DELETED", &object("web", 9));
     send(&watch, "ADDED", &object("web", 10));
-    assert!(follow(&mut cache, 1).await.is_empty());
+    assert_eq!(follow(&mut cache, 1).await, [""; 0]);
     assert_eq!(cache.get("web").unwrap().resource_version(), "10");
 }
 

@@ -399,7 +399,7 @@ async fn job_changes_and_deletes_objects_only_at_the_version_that_was_read() {
     let server = Server::default();
     server.respond(json!({}));
     server.fail(404, "not found");
-    assert!(world.run_job(&server, &[]).await.failures.is_empty());
+    assert_eq!(world.run_job(&server, &[]).await.failures, []);
     let requests = server.requests();
     assert_eq!(requests[0].1["metadata"]["resourceVersion"], "7");
     assert_eq!(requests[1].1["preconditions"]["resourceVersion"], "1");

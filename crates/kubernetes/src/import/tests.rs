@@ -142,7 +142,7 @@ fn check_that_quorate_adds_for_a_node_is_no_change() {
         parts.checks = vec![check].try_into().unwrap();
         desired.spec = InstanceSpec::new(parts).unwrap();
     }
-    assert!(changes(wanted(&pods), &registered(shown, None)).is_empty());
+    assert_eq!(changes(wanted(&pods), &registered(shown, None)), [""; 0]);
 }
 
 #[test]
@@ -204,7 +204,7 @@ fn invalid_parts_are_reported_and_the_rest_is_imported() {
         [Reason::InvalidAddress, Reason::InvalidValue, Reason::NoPorts]
     );
     assert_eq!(reasons(&translate(&slices[1..], None).1), [Reason::NoPorts]);
-    assert!(translate(&slices[2..], None).1.is_empty());
+    assert_eq!(translate(&slices[2..], None).1, []);
 }
 
 #[test]
