@@ -7,12 +7,13 @@
 //! Log time that no entry records is lost when the leader changes. While an expiration is pending, the leader therefore
 //! records its time regularly, even without other writes. It does so with leases too, to measure an outage.
 
-use std::time::Duration;
+use std::{mem, time::Duration};
 
 use bytes::Bytes;
 use quorate_consensus::{Applied, runtime::sleep_to_tick};
 use quorate_model::MemberId;
 use quorate_state::{Command, Outcome};
+use tokio::time::Instant;
 
 use crate::{TaskPolicy, Tasks, consensus_api::ConsensusApi};
 
@@ -23,8 +24,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// of the leader can delay the expiration by as much. One small entry per minute costs little.
 const UNRECORDED_MAX_MS: u64 = 60_000;
 
-/// The same while there are leases: an outage appears longer by up to this time, and so does the grace after it.
-const UNRECORDED_WITH_LEASES_MAX_MS: u64 = 15_000;
+/// The longest time without an entry while there are leases. An outage appears longer by up to this time, and so does
+/// the grace after it.
+const IDLE_MAX: Duration = Duration::from_secs(15);
 
 /// Timeout of one proposal. The next check retries it.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -37,9 +39,19 @@ pub(crate) fn start<Q: ConsensusApi>(own_id: MemberId, consensus: Q, tasks: &Tas
 async fn run<Q: ConsensusApi>(own_id: MemberId, consensus: Q) {
     let command = Command::PassTime.encode();
     let command = command.expect("a command without values is always short enough");
+    let (mut recorded, mut idle_since) = (consensus.view().log_time(), Instant::now());
     loop {
         sleep_to_tick(CHECK_INTERVAL).await;
         while is_due(own_id, &consensus) && propose(own_id, &consensus, command.clone()).await {}
+
+        // The age of the last entry would not do: on slow disks it is always high, and each entry would add a sync.
+        let earlier = mem::replace(&mut recorded, consensus.view().log_time());
+        if recorded != earlier || consensus.leader() != Some(own_id) || consensus.view().lease_count() == 0 {
+            idle_since = Instant::now();
+        } else if idle_since.elapsed() >= IDLE_MAX {
+            propose(own_id, &consensus, command.clone()).await;
+            idle_since = Instant::now();
+        }
     }
 }
 
@@ -53,7 +65,6 @@ fn is_due<Q: ConsensusApi>(own_id: MemberId, consensus: &Q) -> bool {
     let (now, recorded) = (consensus.log_time(), view.log_time());
     let next = view.next_due();
     next.is_some_and(|next| next <= now || recorded.plus_ms(UNRECORDED_MAX_MS) < now)
-        || (view.lease_count() > 0 && recorded.plus_ms(UNRECORDED_WITH_LEASES_MAX_MS) < now)
 }
 
 /// Records the log time, which applies due expirations, up to the limit of one log entry. Returns whether any were

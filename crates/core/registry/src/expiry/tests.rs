@@ -1,6 +1,6 @@
 //! Tests with scripted consensus.
 
-use quorate_model::{ExpiresAfter, NamespaceName, OverrideSpec, OverrideTarget};
+use quorate_model::{ExpiresAfter, Incarnation, LeaseTtl, NamespaceName, OverrideSpec, OverrideTarget, RemoveAfter};
 use tokio::{
     runtime::Handle,
     time::{Instant, sleep},
@@ -86,6 +86,30 @@ async fn log_time_is_not_recorded_without_pending_expirations() {
     script.set_log_time(3_600_000);
     let _tasks = start_on(&script);
     assert_eq!(proposals_within(&script, Duration::from_secs(60)).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn log_time_is_recorded_for_leases_only_while_no_entry_is_applied() {
+    let (script, _) = ScriptedConsensus::new(Some(1));
+    script.bootstrap(1);
+    let ttl = LeaseTtl::try_from(Duration::from_secs(10)).unwrap();
+    let grant = Command::GrantLease {
+        owner: None,
+        incarnation: Incarnation::try_from(1).unwrap(),
+        ttl,
+        remove_after: RemoveAfter::default_for(ttl),
+        granted_at_ms: 0,
+    };
+    script.apply(2, &grant);
+    let _tasks = start_on(&script);
+    // Slow disks: each entry is 20 s old when it is applied.
+    for index in 3..10 {
+        script.set_log_time(index * 5_000);
+        script.apply(index, &Command::PassTime);
+        script.set_log_time(index * 5_000 + 20_000);
+        assert_eq!(proposals_within(&script, Duration::from_secs(5)).await, 0);
+    }
+    assert_eq!(proposals_within(&script, 2 * IDLE_MAX).await, 2);
 }
 
 #[tokio::test(start_paused = true)]
