@@ -115,7 +115,7 @@ table! {
     RequestTooLarge "REQUEST_TOO_LARGE" ResourceExhausted 413 Never None,
         "The message exceeds the size limit.";
     ReadOnly "READ_ONLY" ResourceExhausted 507 AnyMember Some(5_000),
-        "A voter is low on disk space: the cluster rejects writes that add data, and accepts those that remove data.";
+        "No majority of the voters has disk space: the cluster rejects writes that add data, and accepts those that remove data.";
     Overloaded "OVERLOADED" ResourceExhausted 429 AnyMember Some(100),
         "The member is overloaded and did not start to process the request.";
     NoLeader "NO_LEADER" Unavailable 503 AnyMember Some(100),

@@ -22,7 +22,6 @@ use crate::{
     acked_positions::AckedPositions,
     codec::Codec,
     contacts::{Contacts, SilentMember},
-    disk_reports::DiskReports,
     error::StartError,
     health::Health,
     leader_contact::LeaderContact,
@@ -56,7 +55,7 @@ mod monitor;
 mod pings;
 mod propose;
 mod read_index;
-mod read_only;
+mod disk_space;
 mod self_test;
 mod shutdown;
 
@@ -122,7 +121,6 @@ pub struct Components {
     wall_clock: Arc<WallClock>,
     acked_positions: AckedPositions,
     contacts: Contacts,
-    disk_reports: Arc<DiskReports>,
     self_tests: self_test::Schedule,
     leader_contact: Arc<LeaderContact>,
     health: Arc<Health>,
@@ -158,7 +156,7 @@ impl Consensus {
         let (acked_positions, contacts) = (AckedPositions::default(), Contacts::default());
         let (own, leader_contact) = (identity.member_id.get(), Arc::<LeaderContact>::default());
         let log_clock = Arc::new(LogClock::new(own, Arc::clone(&clock)));
-        let wall_clock = Arc::new(WallClock::new(own, Arc::clone(&clock)));
+        let wall_clock = Arc::new(WallClock::new(own, clock));
         let state_machine = StateMachine::new(state_machine::StateMachineParts {
             views: publisher,
             snapshots: snapshots.clone(),
@@ -209,7 +207,6 @@ impl Consensus {
             wall_clock,
             acked_positions,
             contacts,
-            disk_reports: Arc::new(DiskReports::new(clock)),
             self_tests: self_test::Schedule::default(),
             leader_contact,
             health,
@@ -377,17 +374,6 @@ impl Consensus {
             last_log: LogIndex::new(metrics.last_log_index.unwrap_or(0)),
             applied: self.view().applied(),
             members: members.collect(),
-        }
-    }
-
-    /// Adds what this member knows as the leader about the disks of members.
-    pub fn fill_free_disk_bytes(&self, members: &mut [Member]) {
-        for member in members {
-            member.free_disk_bytes = if member.id == self.identity.member_id {
-                self.disk_reports.own_free()
-            } else {
-                self.disk_reports.free_of(member.id)
-            };
         }
     }
 

@@ -25,6 +25,7 @@ use std::{
 use quorate_model::MemberId;
 use tokio::{sync::watch, time::Instant};
 
+pub use self::topology::{DiskSpace, Shortage};
 pub(crate) use self::{
     diagnosis::Diagnosis,
     hand_overs::{Decision, HandOver, HandOverTimer},
@@ -64,6 +65,8 @@ pub(crate) struct Health {
     pub(crate) abstains: Flag,
     /// This leader has lost its quorum, and sends no heartbeats.
     pub(crate) heartbeats_paused: Flag,
+    /// The leader rejects commands that make the state grow.
+    pub(crate) read_only: Flag,
     /// The state machine of a voter falls behind.
     pub(crate) has_late_voter: watch::Sender<bool>,
     pub(crate) causes: Causes,
@@ -124,6 +127,7 @@ impl Health {
             lossy: Flag::default(),
             abstains: Flag::default(),
             heartbeats_paused: Flag::default(),
+            read_only: Flag::default(),
             has_late_voter: watch::Sender::default(),
             causes: Causes::default(),
             snapshot_transfers: SnapshotTransfers::default(),
@@ -146,8 +150,18 @@ impl Health {
         let mut observations = self.lock();
         observations.lags.rotate_right(1);
         observations.lags[0] = observations.current_lag();
-        observations.own = own;
+        let space = observations.own.space;
+        observations.own = Report { space, ..own };
         *observations.tick_due_at.insert(next_tick(TICK))
+    }
+
+    /// Records the space on the disk of this member, and returns the previous record.
+    pub(crate) fn set_disk_space(&self, space: DiskSpace) -> DiskSpace {
+        std::mem::replace(&mut self.lock().own.space, space)
+    }
+
+    pub(crate) fn disk_space(&self) -> DiskSpace {
+        self.lock().own.space
     }
 
     /// The longest recent delay of a tick.

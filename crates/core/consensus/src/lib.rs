@@ -15,7 +15,6 @@ mod backup;
 mod causes;
 mod codec;
 mod contacts;
-mod disk_reports;
 mod error;
 mod handle;
 mod health;
@@ -47,6 +46,7 @@ pub use codec::Codec;
 pub use contacts::SilentMember;
 pub use error::{ChangeError, MembershipError, ProposeError, ReadIndexError, StartError};
 pub use handle::{Consensus, ConsensusParts, Exchange, MemberHealth, MembershipChange, SelfTest};
+pub use health::{DiskSpace, Shortage};
 pub use meters::Measurements;
 pub use network::{
     Addresses, Applicant, BootstrapProgress, BoxIo, CallerHandler, CallerQuery, CallerRecord, CallerRecords,

@@ -24,10 +24,12 @@ pub enum ProblemKind {
     NoLeader,
     /// The leader has entries that it cannot commit.
     CommitStalled,
-    /// A voter is short of disk space, so the cluster rejects writes that add data.
+    /// No majority of the voters has disk space, so the cluster rejects writes that add data.
     ReadOnly,
     /// No member has contact with a member.
     MemberDown,
+    /// A member is short of disk space or of inodes.
+    LowDisk,
     /// A running member accepts no connections from some members.
     NoConnections,
     /// A link delivers only short messages.
@@ -74,6 +76,7 @@ impl ProblemKind {
             Self::CommitStalled => "commit-stalled",
             Self::ReadOnly => "read-only",
             Self::MemberDown => "member-down",
+            Self::LowDisk => "low-disk",
             Self::NoConnections => "no-connections",
             Self::LargePacketsLost => "large-packets-lost",
             Self::PacketLoss => "packet-loss",

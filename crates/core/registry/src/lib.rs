@@ -102,7 +102,6 @@ pub use registry::{Parts, Registry};
 pub use shares::{Admission, CallerLimit, FairQueue, LimitReached, LimitReports, Share, Shares};
 pub use snapshot::SnapshotStream;
 pub use status::{
-    disk::DiskSpace,
     problems::Verdict,
     security::{ConnectionSecurity, ListenerSecurity, SecurityStatus, Traffic},
     zones::ZoneSurvival,

@@ -110,8 +110,6 @@ pub(crate) struct Shared {
     pub(crate) propagation: PropagationBarrier<Consensus, Consensus, Hub>,
     /// Limits concurrent snapshot streams.
     pub(crate) snapshot_permits: Arc<Semaphore>,
-    /// The free disk space at the last check; absent if the member has no disk.
-    pub(crate) free_disk_bytes: watch::Sender<Option<u64>>,
     pub(crate) usage: fn() -> Option<ProcessUsage>,
     pub(crate) admin_token: watch::Receiver<Option<AdminToken>>,
     pub(crate) secret_token: watch::Receiver<Option<AdminToken>>,
@@ -190,7 +188,6 @@ impl Registry {
             limit_reports,
             gate: start_gate(&consensus, limits, &tasks),
             snapshot_permits: Arc::new(Semaphore::new(limits.snapshot_streams_max)),
-            free_disk_bytes: watch::Sender::default(),
             usage: parts.usage,
             admin_token: parts.admin_token,
             secret_token: parts.secret_token,

@@ -1,6 +1,5 @@
 //! What a member reports about itself.
 
-pub(crate) mod disk;
 pub(crate) mod problems;
 pub(crate) mod security;
 pub(crate) mod services;

@@ -169,6 +169,8 @@ pub enum LeaderCause {
     PacketLoss,
     /// The previous leader had working links to fewer voters.
     FewerVoters,
+    /// The previous leader was short of disk space.
+    LowDisk,
 }
 
 /// A change of the membership. A change of voters takes two entries, and shows in the first, which decides it.
@@ -189,6 +191,8 @@ pub enum ExchangeCause {
     Silent,
     /// The cluster would not have survived the loss of the voter's zone.
     Spread,
+    /// The voter was short of disk space for `replace_after`.
+    LowDisk,
 }
 
 /// A member.
@@ -236,6 +240,7 @@ impl fmt::Display for LeaderCause {
             Self::CommitStalled => "the previous leader could not commit its entries",
             Self::PacketLoss => "the links of the previous leader lost packets",
             Self::FewerVoters => "the previous leader had working links to fewer voters",
+            Self::LowDisk => "the previous leader was short of disk space",
         })
     }
 }

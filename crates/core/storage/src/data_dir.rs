@@ -193,6 +193,11 @@ impl DataDir {
         files::free_bytes(&self.path)
     }
 
+    /// Returns the free inodes of the file system, if it has a fixed number of them.
+    pub fn free_inodes(&self) -> io::Result<Option<u64>> {
+        files::free_inodes(&self.path)
+    }
+
     /// Returns the ballast of the directory, with `len` bytes. Reserves nothing yet.
     pub fn ballast(&self, len: u64) -> Ballast {
         Ballast::new(self.path.join(BALLAST), len)

@@ -91,8 +91,8 @@ pub(super) async fn boot(
     let run_id = peer_server.run_id();
     let consensus = start_raft(&config, (identity, run_id), &disk, &connector, &clock, &runtimes).await?;
     start_log_retention(consensus.clone(), &tasks.peers);
-    // Reported before the member serves: a read-only cluster must stay read-only.
-    consensus.report_disk(super::disk::space::shortage(&disk.handle, reserve).await);
+    // Before the first report to other members, which may give this one a vote.
+    consensus.report_disk(super::disk::space::measure(&disk.handle, reserve).await.unwrap_or_default());
     let instances = InstanceClient::new(probing.clone(), Arc::clone(&clock));
     let registry = start_registry(&consensus, &connector, &clock, &mut *random, probing, process, tasks);
     if let Some(timeline) = &disk.timeline {
@@ -109,7 +109,7 @@ pub(super) async fn boot(
     let (client, peer) = (config.listeners().client().listen(), config.listeners().peer().listen());
     tracing::info!(%identity, name = %config.name(), client_door = %client, peer_door = %peer, "started");
     open_access::warn_when_ready(&config, &consensus, &registry, &tasks.main);
-    watchdogs::start(&disk, &registry, clock, reserve, &tasks.main);
+    watchdogs::start(&disk, &consensus, clock, reserve, &tasks.main);
     Ok(RunningNode {
         consensus,
         disk,

@@ -2,8 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
+use quorate_consensus::Consensus;
 use quorate_model::Clock;
-use quorate_registry::{Registry, TaskPolicy, Tasks};
+use quorate_registry::{TaskPolicy, Tasks};
 use quorate_storage::Watchdog;
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -14,10 +15,10 @@ use crate::{config::DiskReserve, node::disk::space::DiskMonitor};
 const WRITER_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Starts the watchdogs of `disk`.
-pub(super) fn start(disk: &OpenDisk, registry: &Registry, clock: Arc<dyn Clock>, reserve: DiskReserve, tasks: &Tasks) {
+pub(super) fn start(disk: &OpenDisk, consensus: &Consensus, clock: Arc<dyn Clock>, reserve: DiskReserve, tasks: &Tasks) {
     let watchdog = Watchdog::new(disk.log.clone(), clock);
     tasks.spawn("log-watchdog", TaskPolicy::Expendable, check_writer(watchdog));
-    if let Some(monitor) = DiskMonitor::new(disk, reserve, registry.clone()) {
+    if let Some(monitor) = DiskMonitor::new(disk, reserve, consensus.clone()) {
         tasks.spawn("disk-watch", TaskPolicy::Essential, monitor.run());
     }
 }

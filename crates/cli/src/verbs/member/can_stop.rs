@@ -44,7 +44,6 @@ struct Probe {
     applied_index: LogIndex,
     /// The log index of the latest change of the members.
     members_index: LogIndex,
-    read_only: Option<String>,
     /// The messages of the [`FAULTS`] that it reports, by the sick member.
     faults: BTreeMap<MemberId, String>,
     /// Whether its version can test its disk and long messages.
@@ -224,7 +223,6 @@ async fn probe(builder: Builder, voter: Member) -> Result<Probe, String> {
         has_renewals: status.leases.complete,
         applied_index: status.applied_index,
         members_index: report.header.members_index,
-        read_only: status.read_only.clone(),
         faults: faults.filter_map(|it| Some((it.member?, it.message.clone()))).collect(),
         has_self_test,
         disk_problem,
@@ -241,8 +239,8 @@ fn known_leader(header: &Header) -> KnownLeader {
 impl Evidence {
     /// The reasons against stopping the members; empty if they can stop.
     fn reasons(&self, stopping: &BTreeSet<MemberId>) -> Vec<String> {
-        if let Some(reason) = self.cluster_obstacle(stopping) {
-            return vec![reason];
+        if self.are_members_changing() {
+            return vec!["a change of the members is in progress".to_owned()];
         }
         let (mut healthy, mut reasons) = (Vec::new(), Vec::new());
         for (id, probe) in &self.probes {
@@ -276,30 +274,14 @@ impl Evidence {
         reasons
     }
 
-    fn cluster_obstacle(&self, stopping: &BTreeSet<MemberId>) -> Option<String> {
+    fn are_members_changing(&self) -> bool {
         let before = &self.before;
         let votes = |list: &MemberList| list.members.iter().map(|it| (it.id, it.voter)).collect::<Vec<_>>();
         // The entry that ends a joint configuration takes effect before it is committed.
         let is_unsettled = self
             .completed_probes()
             .any(|probe| probe.members_index > probe.applied_index.min(before.last_log_index));
-        if before.changing || self.after.changing || is_unsettled || votes(before) != votes(&self.after) {
-            return Some("a change of the members is in progress".to_owned());
-        }
-        // The disk of a stopped member no longer makes the cluster read-only.
-        self.completed_probes()
-            .filter_map(|probe| probe.read_only.as_deref())
-            .find(|reason| self.full_member(reason).is_none_or(|id| !stopping.contains(&id)))
-            .map(|reason| format!("the cluster is read-only: {reason}"))
-    }
-
-    /// The member whose disk is the `reason` for the read-only mode. All versions name it in this text only.
-    fn full_member(&self, reason: &str) -> Option<MemberId> {
-        if reason.starts_with("on the leader,") {
-            return self.leader.1;
-        }
-        let (id, _) = reason.strip_prefix("on member ")?.split_once([' ', ','])?;
-        id.parse::<u64>().ok()?.try_into().ok()
+        before.changing || self.after.changing || is_unsettled || votes(before) != votes(&self.after)
     }
 
     fn check_voter(&self, id: MemberId, probe: &Probe) -> Result<(), String> {

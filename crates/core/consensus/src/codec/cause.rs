@@ -11,7 +11,7 @@ use super::{decode, encode};
 use crate::causes::Cause;
 
 /// Append only: the position of a cause is its number on disk.
-const LEADER_CAUSES: [LeaderCause; 11] = [
+const LEADER_CAUSES: [LeaderCause; 12] = [
     LeaderCause::Start,
     LeaderCause::Silent,
     LeaderCause::ProcessEnded,
@@ -23,10 +23,11 @@ const LEADER_CAUSES: [LeaderCause; 11] = [
     LeaderCause::CommitStalled,
     LeaderCause::PacketLoss,
     LeaderCause::FewerVoters,
+    LeaderCause::LowDisk,
 ];
 
 /// The numbers on disk, which leave room for more causes of leaders.
-const EXCHANGE_CAUSES: [(usize, ExchangeCause); 2] = [(128, ExchangeCause::Silent), (129, ExchangeCause::Spread)];
+const EXCHANGE_CAUSES: [(usize, ExchangeCause); 3] = [(128, ExchangeCause::Silent), (129, ExchangeCause::Spread), (130, ExchangeCause::LowDisk)];
 
 /// Returns no bytes if there is no cause.
 pub(crate) fn encode_cause(cause: Option<Cause>) -> Bytes {

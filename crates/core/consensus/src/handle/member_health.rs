@@ -46,9 +46,7 @@ impl Consensus {
             let is_stalled = waits.get(&member.id).is_some_and(|wait| *wait > silence_max);
             let health = health_of(&topology, self.identity.member_id, member.id);
             let is_usable = matches!(health, MemberHealth::Healthy | MemberHealth::LossyLink);
-            if is_usable && self.disk_reports.is_short(member.id) {
-                (member.id, MemberHealth::FullDisk)
-            } else if is_usable && is_stalled {
+            if is_usable && is_stalled {
                 (member.id, MemberHealth::Stalled)
             } else {
                 (member.id, health)
@@ -72,6 +70,8 @@ fn health_of(topology: &Topology, leader: MemberId, member: MemberId) -> MemberH
     let slow_from = SLOW_SYNC.max(2 * leading.quorum_sync.unwrap_or_default());
     if report.disk_hang().is_some() {
         MemberHealth::HangingDisk
+    } else if own.is_short_of_space {
+        MemberHealth::FullDisk
     } else if worst_link > LinkState::Unsteady || own.voters_reached < leading.voters_reached {
         MemberHealth::FaultyLink
     } else if own.sync >= slow_from {

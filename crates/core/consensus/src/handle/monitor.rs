@@ -95,7 +95,7 @@ impl Consensus {
         faults.retain(|it| {
             matches!(
                 it.kind,
-                ProblemKind::MemberDown | ProblemKind::SlowDisk | ProblemKind::NotReady
+                ProblemKind::MemberDown | ProblemKind::LowDisk | ProblemKind::SlowDisk | ProblemKind::NotReady
             )
         });
         let mut healthy: Vec<MemberId> = topology.reports.keys().copied().collect();
@@ -212,6 +212,7 @@ impl Consensus {
             self.health
                 .lossy
                 .set(topology.fitness(own).quorum_link == LinkState::Lossy);
+            self.health.read_only.set(topology.is_read_only());
             self.health.has_late_voter.send_replace(topology.has_late_voter());
             campaigns.tick(self, &topology);
             self.step_down_if_replaced(&topology);

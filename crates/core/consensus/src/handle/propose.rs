@@ -161,11 +161,11 @@ impl Consensus {
     }
 
     /// Rejects commands that must not reach the log. A member that cannot decode an entry stops, so the leader must be
-    /// able to decode each command, from any sender. Commands that make the state grow are rejected while a voter is
-    /// short of disk.
+    /// able to decode each command, from any sender. Commands that make the state grow are rejected while the cluster
+    /// is read-only.
     async fn check(&self, command: &Bytes, deadline: Instant) -> Result<(), ProposeError> {
         if command.len() <= LOG_ENTRY_LEN_MAX
-            && self.leader_read_only_reason().is_none()
+            && self.read_only_reason().is_none()
             && Command::is_readable(command)
         {
             return Ok(());
@@ -184,7 +184,7 @@ impl Consensus {
             )));
         }
         match decoded {
-            Ok(command) if command.properties().grows => match self.leader_read_only_reason() {
+            Ok(command) if command.properties().grows => match self.read_only_reason() {
                 Some(reason) if !self.is_duplicate(&command, deadline).await => Err(ProposeError::ReadOnly(reason)),
                 Some(_) | None => Ok(()),
             },

@@ -75,9 +75,8 @@ impl Consensus {
         // Read from raft itself: the metrics may be older than its last vote.
         let position = self.read_raft_state(RaftPosition::of).await;
         let position = position.map_err(|fatal| unconfirmed(fatal.to_string()))?;
-        let (leader, disk) = (leader.get(), &self.disk_reports);
         self.peer_channels
-            .read_index(leader, &member.info, position, background, disk)
+            .read_index(leader.get(), &member.info, position, background)
             .await
     }
 

@@ -67,8 +67,8 @@ impl Consensus {
     }
 
     async fn test_disk(&self) -> Result<(), String> {
-        if let Some(shortage) = self.disk_reports.own_report() {
-            return Err(shortage);
+        if let Some(shortage) = self.health.disk_space().shortage {
+            return Err(format!("it {shortage}"));
         }
         // Tests must not queue up on a slow disk. The monitor notices its recovery.
         let known = self.topology().reports.get(&self.identity.member_id).map(Report::sync);

@@ -10,7 +10,7 @@ use quorate_model::MemberId;
 use super::{LinkState, Report, SLOW_SYNC, Topology};
 use crate::{
     problem::{Problem, ProblemKind},
-    status::Member,
+    status::{Member, MemberRole},
 };
 
 /// A commit that waits for this time is shown as stalled even if slow disks explain it: clients have given up by then.
@@ -54,6 +54,7 @@ impl Diagnosis<'_> {
         }
         for (id, report) in self.topology.reports.iter().filter(|(id, _)| running.contains(id)) {
             problems.extend(self.stall(*id, report));
+            problems.extend(self.low_disk(*id, report));
             problems.extend(self.slow_disk(*id, report));
         }
         for id in running {
@@ -140,6 +141,18 @@ impl Diagnosis<'_> {
                 format!("wait if {name} is receiving a snapshot; otherwise read the logs of {name} and of the leader");
             problem(ProblemKind::NotReady, Some(id), message, &advice)
         })
+    }
+
+    fn low_disk(&self, id: MemberId, report: &Report) -> Option<Problem> {
+        let shortage = report.space.shortage?;
+        let name = self.name(id);
+        let effect = match self.member(id)?.role {
+            MemberRole::Voter => "counts as a failed voter",
+            MemberRole::Learner => "gets no vote",
+        };
+        let message = format!("{name} {shortage}, and {effect}");
+        let advice = format!("delete other files on the disk of {name}, or enlarge it: {name} exits when it is full");
+        Some(problem(ProblemKind::LowDisk, Some(id), message, &advice))
     }
 
     fn slow_disk(&self, id: MemberId, report: &Report) -> Option<Problem> {

@@ -19,7 +19,7 @@ const LOSSY_SUCCESSOR_FOR: Duration = Duration::from_secs(10);
 /// A hand-over has helped if no voter is better than the new leader for this time, in which every fault is noticed.
 const HELPED_AFTER: Duration = Duration::from_secs(20);
 
-/// The first pause before a hand-over for broken links. A broken link does not move with the leadership.
+/// The first pause before a hand-over for broken links or a full disk, which do not move with the leadership.
 const BROKEN_LINKS_PAUSE: Duration = Duration::from_secs(3);
 
 /// The first pause before a hand-over for slowness, which the load of a leader may cause on any member. With doubling,
@@ -104,7 +104,7 @@ impl HandOverTimer {
             (false, _) => now - self.unrivalled_at >= BETTER_FOR,
         };
         let pause = match successor.reason {
-            Reason::NoMajority | Reason::NoNewConnections | Reason::FewerVoters => BROKEN_LINKS_PAUSE,
+            Reason::NoMajority | Reason::NoNewConnections | Reason::FewerVoters | Reason::LowDisk => BROKEN_LINKS_PAUSE,
             Reason::CommitStalled | Reason::PacketLoss => SLOWNESS_PAUSE,
         };
         let has_paused = last.is_none_or(|(last, at)| now - at >= pause * (1 << (last.count - 1).min(DOUBLINGS_MAX)));

@@ -15,6 +15,7 @@ pub(crate) enum Reason {
     CommitStalled,
     PacketLoss,
     FewerVoters,
+    LowDisk,
 }
 
 /// A voter that is clearly better than the leader.
@@ -57,6 +58,8 @@ pub(crate) fn advantage(rival: Fitness, leader: Fitness) -> Option<Reason> {
         Some(Reason::PacketLoss)
     } else if is_steady && rival.steady_voters > leader.voters_reached {
         Some(Reason::FewerVoters)
+    } else if is_steady && rival.steady_voters == leader.voters_reached {
+        (leader.is_short_of_space && !rival.is_short_of_space).then_some(Reason::LowDisk)
     } else {
         None
     }
@@ -67,6 +70,7 @@ pub(crate) fn rank(fitness: Fitness) -> impl Ord {
     (
         fitness.quorum_link.max(LinkState::Unsteady),
         Reverse(fitness.voters_reached),
+        fitness.is_short_of_space,
         fitness.sync >= SLOW_SYNC,
     )
 }
@@ -79,6 +83,7 @@ impl Reason {
             Self::CommitStalled => LeaderCause::CommitStalled,
             Self::PacketLoss => LeaderCause::PacketLoss,
             Self::FewerVoters => LeaderCause::FewerVoters,
+            Self::LowDisk => LeaderCause::LowDisk,
         }
     }
 }
@@ -91,6 +96,7 @@ impl fmt::Display for Reason {
             Self::CommitStalled => "this member cannot commit its entries",
             Self::PacketLoss => "the links of this member lose packets",
             Self::FewerVoters => "another voter has working links to more voters",
+            Self::LowDisk => "this member is short of disk space",
         })
     }
 }

@@ -101,6 +101,24 @@ fn isolated_member_does_not_advise_to_replace_its_peers() {
 }
 
 #[test]
+fn voter_without_disk_space_hands_over_and_stops_writes_only_if_a_quorum_needs_it() {
+    let mut topology = cluster(3, Down, &[]);
+    report(&mut topology, 1).space.shortage = Some(Shortage::Bytes);
+    assert_eq!(successor(&topology), Some((2, Reason::LowDisk)));
+    assert_eq!(messages(&topology), ["n1 is short of disk space, and counts as a failed voter"]);
+    assert!(!topology.is_read_only());
+
+    report(&mut topology, 2).space.shortage = Some(Shortage::Inodes);
+    assert_eq!(successor(&topology), Some((3, Reason::LowDisk)));
+    assert!(topology.is_read_only());
+
+    topology.reports.remove(&id(2));
+    assert!(topology.is_read_only(), "a silent voter has no space to offer");
+    report(&mut topology, 3).space.shortage = Some(Shortage::Bytes);
+    assert_eq!(successor(&topology), None);
+}
+
+#[test]
 fn faulty_links_of_the_leader_have_a_successor_and_one_message() {
     let (inbound, outbound) = ([(2, 1), (3, 1)], [(1, 2), (1, 3)]);
     for (state, faulty, expected, message) in [

@@ -1,6 +1,6 @@
 //! The reports of all members at one moment, and how well each voter could lead.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, fmt, time::Duration};
 
 use quorate_model::MemberId;
 
@@ -39,6 +39,25 @@ pub(crate) struct Report {
     pub(crate) commit_wait: Duration,
     /// For how long its oldest committed entry has been waiting for its state machine.
     pub(crate) apply_wait: Duration,
+    pub(crate) space: DiskSpace,
+}
+
+/// The space on the disk that holds the data of a member.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct DiskSpace {
+    /// The free bytes; absent if the data is in memory.
+    pub free_bytes: Option<u64>,
+    /// Present if the disk must not be filled further.
+    pub shortage: Option<Shortage>,
+}
+
+/// What a disk is short of. Displayed as a predicate of its member.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Shortage {
+    /// Less than `min_free_disk_bytes` is free.
+    Bytes,
+    /// Few more files can be created.
+    Inodes,
 }
 
 /// The recent reports. A member without a report is down, cut off, or of an older version.
@@ -61,6 +80,8 @@ pub(crate) struct Fitness {
     pub(crate) sync: Duration,
     /// The slowest sync that it needs for a majority; absent without a majority.
     pub(crate) quorum_sync: Option<Duration>,
+    /// Whether its disk has a [`Shortage`].
+    pub(crate) is_short_of_space: bool,
 }
 
 // === impl Report ===
@@ -74,6 +95,17 @@ impl Report {
     pub(crate) fn disk_hang(&self) -> Option<Duration> {
         let limit = (2 * SLOW_SYNC).max(self.last_sync * SYNCS_PER_WRITE_MAX);
         (self.disk_wait >= limit).then_some(self.disk_wait)
+    }
+}
+
+// === impl Shortage ===
+
+impl fmt::Display for Shortage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Bytes => "is short of disk space",
+            Self::Inodes => "is short of inodes on its disk",
+        })
     }
 }
 
@@ -125,7 +157,24 @@ impl Topology {
             steady_voters: voters.iter().filter(|id| link(**id) <= LinkState::Unsteady).count(),
             sync: sync(member),
             quorum_sync: syncs.filter(suffices).min(),
+            is_short_of_space: self.shortage(member).is_some(),
         }
+    }
+
+    fn shortage(&self, member: MemberId) -> Option<Shortage> {
+        self.reports.get(&member)?.space.shortage
+    }
+
+    /// The voters whose disks must not be filled further.
+    pub(crate) fn short_voters(&self) -> Vec<(MemberId, Shortage)> {
+        let voters = self.voters.voters().into_iter();
+        voters.filter_map(|id| Some((id, self.shortage(id)?))).collect()
+    }
+
+    /// Whether each majority of the running voters includes one that is short of space.
+    pub(crate) fn is_read_only(&self) -> bool {
+        let has_space = |id| self.reports.get(&id).is_some_and(|it| it.space.shortage.is_none());
+        !self.short_voters().is_empty() && !self.voters.is_majority(has_space)
     }
 
     /// The voters that have a report and work with a majority, apart from `member`.

@@ -23,7 +23,6 @@ use super::{
     wire,
 };
 use crate::{
-    disk_reports::DiskReports,
     error::{ProposeError, ReadIndexError},
     network::proposed_command::{ForwardedCommands, ProposedCommand},
     type_config::{Applied, MemberInfo, RaftPosition, TargetRole},
@@ -211,34 +210,27 @@ impl PeerChannels {
         Ok(proposed.into_iter().map(propose_result).collect())
     }
 
-    /// Requests the read index from `leader`. `position` is the raft position of this member. The request and the
-    /// response also carry the disk reports.
+    /// Requests the read index from `leader`. `position` is the raft position of this member.
     pub(crate) async fn read_index(
         &self,
         leader: u64,
         info: &MemberInfo,
         position: RaftPosition,
         background: bool,
-        disk: &DiskReports,
     ) -> Result<LogIndex, ReadIndexError> {
         use pb::read_index_response::Result;
         let mut client = self.client(leader, info);
         let leader = info.label(leader);
         let request = pb::ReadIndexRequest {
-            short_of_disk: disk.own_report().unwrap_or_default(),
             vote: Some(wire::vote_to_wire(&position.vote)),
             last_log_index: position.last_log,
-            free_disk_bytes: disk.own_free(),
             background,
         };
         let result = client.read_index(request).await;
         let unconfirmed = |problem: &str| ReadIndexError::Unconfirmed(format!("leader {leader}: {problem}"));
         let response = result.map_err(|status| unconfirmed(status.message()))?;
         match response.into_inner().result {
-            Some(Result::Confirmed(confirmed)) => {
-                disk.note_leader(&confirmed.read_only);
-                Ok(LogIndex::new(confirmed.log_index))
-            }
+            Some(Result::Confirmed(confirmed)) => Ok(LogIndex::new(confirmed.log_index)),
             Some(Result::NotLeader(hint)) => Err(ReadIndexError::NotLeader(leader_hint(&hint))),
             Some(Result::Unconfirmed(problem)) => Err(unconfirmed(&problem)),
             None => Err(unconfirmed("an empty response")),

@@ -13,7 +13,7 @@ use tonic::{Code, Request, Response, Status};
 use super::{forward::ChannelPurpose, identify, identity};
 use crate::{
     handle::Consensus,
-    health::{Gossip, HandOver, LinkHistory, LinkState, RareTest, Report},
+    health::{DiskSpace, Gossip, HandOver, LinkHistory, LinkState, RareTest, Report, Shortage},
     runtime::next_tick,
     status::{Member, MemberRole},
     type_config::{LeaderId, member_id},
@@ -223,6 +223,11 @@ fn report_to_wire((id, report): (&MemberId, &Report)) -> pb::HealthReport {
         let matching = report.links.iter().filter(|(_, state)| **state == wanted);
         matching.map(|(id, _)| id.get()).collect()
     };
+    let shortage = match report.space.shortage {
+        None => pb::DiskShortage::Unspecified,
+        Some(Shortage::Bytes) => pb::DiskShortage::Bytes,
+        Some(Shortage::Inodes) => pb::DiskShortage::Inodes,
+    };
     pb::HealthReport {
         member_id: id.get(),
         age_ms: to_ms(report.age),
@@ -237,10 +242,20 @@ fn report_to_wire((id, report): (&MemberId, &Report)) -> pb::HealthReport {
         leader_term: report.leader.map_or(0, |leader| leader.term),
         commit_wait_ms: to_ms(report.commit_wait),
         apply_wait_ms: to_ms(report.apply_wait),
+        free_disk_bytes: report.space.free_bytes,
+        disk_shortage: shortage.into(),
     }
 }
 
 fn report_from_wire(report: pb::HealthReport) -> Option<(MemberId, Report)> {
+    let space = DiskSpace {
+        free_bytes: report.free_disk_bytes,
+        shortage: match report.disk_shortage() {
+            pb::DiskShortage::Unspecified => None,
+            pb::DiskShortage::Bytes => Some(Shortage::Bytes),
+            pb::DiskShortage::Inodes => Some(Shortage::Inodes),
+        },
+    };
     let lists = [
         (LinkState::Unsteady, report.unsteady),
         (LinkState::Lossy, report.lossy),
@@ -261,6 +276,7 @@ fn report_from_wire(report: pb::HealthReport) -> Option<(MemberId, Report)> {
         leader: (node_id > 0).then_some(LeaderId { term, node_id }),
         commit_wait: from_ms(report.commit_wait_ms),
         apply_wait: from_ms(report.apply_wait_ms),
+        space,
     };
     Some((member_id(Some(report.member_id))?, parsed))
 }
@@ -294,8 +310,10 @@ mod tests {
             prop::collection::btree_map(ids(), states, 0..5),
             any::<[u32; 5]>(),
             1..9_u64,
+            any::<Option<u64>>(),
+            prop::option::of(prop::sample::select(&[Shortage::Bytes, Shortage::Inodes])),
         );
-        let reports = reports.prop_map(|(links, times, term)| {
+        let reports = reports.prop_map(|(links, times, term, free_bytes, shortage)| {
             let [age, last_sync, disk_wait, commit_wait, apply_wait] = times.map(from_ms);
             let leader = Some(LeaderId { term, node_id: 2 });
             Report {
@@ -306,6 +324,7 @@ mod tests {
                 leader,
                 commit_wait,
                 apply_wait,
+                space: DiskSpace { free_bytes, shortage },
             }
         });
         let messages = (

@@ -301,8 +301,6 @@ impl pb::forward_server::Forward for PeerService {
         let request = request.into_inner();
         if let Some(sender) = sender {
             self.consensus.health().note_call(sender);
-            self.consensus
-                .note_disk_report(sender, &request.short_of_disk, request.free_disk_bytes);
         }
         // Members of older versions do not send their vote.
         let vote = wire::vote_from_wire(request.vote).ok();
@@ -317,7 +315,6 @@ impl pb::forward_server::Forward for PeerService {
         let result = match confirming.await {
             Ok(index) => Result::Confirmed(Confirmed {
                 log_index: index.get(),
-                read_only: self.consensus.read_only_reason().unwrap_or_default(),
             }),
             Err(ReadIndexError::NotLeader(leader)) => Result::NotLeader(not_leader(leader)),
             Err(ReadIndexError::Unconfirmed(problem)) => Result::Unconfirmed(problem),

@@ -126,12 +126,12 @@ fn next_step(rules: &MembershipRules<'_>, is_joint: bool) -> Option<PromoterStep
     blocked
 }
 
-/// Decisions about learners that have caught up and have another target role, by id.
+/// Decisions about learners that are fit for a vote and have another target role, by id.
 fn pending_promotions<'a>(rules: &'a MembershipRules<'_>) -> impl Iterator<Item = Decision> + 'a {
     let Status { members, .. } = rules.status;
     let has_capacity = rules.voters().len() < limits::VOTERS_MAX;
     let learners = members.iter().filter(|member| !is_voter(member));
-    let ready = learners.filter(|member| rules.has_caught_up(member));
+    let ready = learners.filter(|member| rules.unfit_reason(member).is_none());
     ready.filter_map(move |member| match member.info.target_role {
         TargetRole::Successor(old) if rules.find(old).is_some() => Some(rules.replace(old, member.id)),
         TargetRole::Voter | TargetRole::Successor(_) if has_capacity => Some(rules.promote(member.id)),

@@ -1,8 +1,8 @@
 //! The rules for membership changes, based on the leader's knowledge of the members.
 
-use std::{fmt, time::Duration};
+use std::{collections::BTreeMap, fmt, time::Duration};
 
-use quorate_consensus::{Member, MemberRole, MembershipChange, Status, TargetRole};
+use quorate_consensus::{DiskSpace, Member, MemberRole, MembershipChange, Status, TargetRole};
 use quorate_model::{MemberId, MemberLabel, limits};
 
 /// A member that lacks at most this many entries has caught up: they fit in one message.
@@ -18,6 +18,8 @@ pub(super) struct MembershipRules<'a> {
     pub(super) silence_max: Duration,
     /// The members whose link to the leader is broken. They may still respond to heartbeats.
     pub(super) unlinked: Vec<MemberId>,
+    /// The disks of the members that have a recent report.
+    pub(super) disks: BTreeMap<MemberId, DiskSpace>,
 }
 
 /// The decision about a requested change.
@@ -77,7 +79,7 @@ impl MembershipRules<'_> {
                 member.label()
             ));
         }
-        if let Some(reason) = self.unready_reason(member) {
+        if let Some(reason) = self.unfit_reason(member) {
             return Decision::NotYet(reason);
         }
         let voters: Vec<_> = self.voters().into_iter().chain([id]).collect();
@@ -140,6 +142,9 @@ impl MembershipRules<'_> {
             ));
         }
         if is_voter(old_member) {
+            if let Some(reason) = self.unfit_reason(new_member) {
+                return Decision::NotYet(reason);
+            }
             voters.retain(|voter| *voter != old && *voter != new);
             voters.push(new);
         }
@@ -160,7 +165,7 @@ impl MembershipRules<'_> {
             };
             return Some(Decision::Refuse(format!("member {} {reason}", member.label())));
         }
-        self.unready_reason(member).map(Decision::NotYet)
+        self.unfit_reason(member).map(Decision::NotYet)
     }
 
     /// Decides on `change`, which removes a voter: the others must have a quorum.
@@ -216,7 +221,18 @@ impl MembershipRules<'_> {
         (of - silent.len() < needed).then_some(VoterShortage { needed, of, silent })
     }
 
-    /// The reason why a member cannot become a voter or the leader: it does not respond, or has not caught up.
+    /// The reason why a member cannot become a voter or the leader.
+    pub(super) fn unfit_reason(&self, member: &Member) -> Option<String> {
+        self.unready_reason(member).or_else(|| {
+            let label = member.label();
+            let Some(disk) = self.disks.get(&member.id) else {
+                return Some(format!("member {label} has not reported its disk space yet"));
+            };
+            Some(format!("member {label} {}", disk.shortage?))
+        })
+    }
+
+    /// The reason why a member is not current: it does not respond, or has not caught up.
     fn unready_reason(&self, member: &Member) -> Option<String> {
         if member.id == self.leader {
             return None;

@@ -1,4 +1,4 @@
-//! Exchanges silent voters for spares. See docs/adr/0055-spares.md.
+//! Exchanges failed voters for spares. See docs/adr/0055-spares.md.
 //!
 //! The task runs on every member, so that a new leader knows the earlier exchanges. It acts on the leader only.
 
@@ -169,6 +169,7 @@ impl Spares {
             ExchangeCause::Silent => {
                 tracing::warn!(%voter, %spare, after = ?self.replace_after, "replaced a silent voter by a spare");
             }
+            ExchangeCause::LowDisk => tracing::warn!(%voter, %spare, "replaced a voter without disk space by a spare"),
             ExchangeCause::Spread => {
                 tracing::info!(%voter, %spare, "exchanged a voter for a spare, to spread the voters over the zones");
             }

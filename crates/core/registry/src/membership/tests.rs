@@ -311,3 +311,8 @@ fn spare_cannot_claim_a_reservation() {
     let problem = check_reservation(&member(2, 7402, MemberRole::Learner), &spare).unwrap_err();
     assert!(problem.contains("is not a spare"), "{problem}");
 }
+
+pub(super) fn disks_with_space(status: &Status) -> std::collections::BTreeMap<MemberId, quorate_consensus::DiskSpace> {
+    let members = status.members.iter();
+    members.map(|it| (it.id, quorate_consensus::DiskSpace::default())).collect()
+}

@@ -79,7 +79,7 @@ impl Shared {
             kind: ProblemKind::ReadOnly,
             member: None,
             message: format!("the cluster is read-only: {reason}"),
-            advice: "free space on that disk, or enlarge it".to_owned(),
+            advice: "free space on such a disk, or enlarge it".to_owned(),
         }));
         if status.audit.as_ref().is_some_and(|audit| audit.is_failing) {
             let advice = "check the free space and the permissions of `audit_file`";
@@ -110,8 +110,8 @@ impl Shared {
             problems.push(own(ProblemKind::CertificateLacksAddress, &fault, &advice));
         }
         for problem in self.membership.spare_problems() {
-            let is_down = |it: &Problem| it.kind == ProblemKind::MemberDown && it.member == problem.member;
-            if !problems.iter().any(is_down) {
+            let mut same_member = problems.iter().filter(|it| it.member == problem.member);
+            if !same_member.any(has_failed) {
                 problems.push(problem);
             }
         }
@@ -123,14 +123,18 @@ impl Shared {
     }
 }
 
-/// Adds to the advice for a silent voter that a spare will replace it, unless a problem prevents that.
+fn has_failed(problem: &Problem) -> bool {
+    matches!(problem.kind, ProblemKind::MemberDown | ProblemKind::LowDisk)
+}
+
+/// Adds to the advice for a failed voter that a spare will replace it, unless a problem prevents that.
 fn announce_replacements(problems: &mut [Problem], members: &[Member]) {
     let mut spares = members.iter().filter(|it| it.info.target_role == TargetRole::Spare);
     let has_spare = spares.any(|spare| problems.iter().all(|it| it.member != Some(spare.id)));
     if !has_spare || Verdict::of(problems) == Verdict::Unavailable {
         return;
     }
-    for problem in problems.iter_mut().filter(|it| it.kind == ProblemKind::MemberDown) {
+    for problem in problems.iter_mut().filter(|it| has_failed(it)) {
         let member = members.iter().find(|it| Some(it.id) == problem.member);
         if member.is_some_and(|it| it.role == MemberRole::Voter) {
             problem.advice += "; a ready spare takes its vote after `replace_after`";

@@ -118,6 +118,7 @@ fn describe_exchange(change: &MembersChange, member: &MemberSummary) -> Option<S
     let cause = match change.exchange? {
         ExchangeCause::Silent => "was silent for too long",
         ExchangeCause::Spread => "was in a zone with too many voters",
+        ExchangeCause::LowDisk => "was short of disk space for too long",
     };
     if member.is_spare {
         return Some(format!("became a spare: it {cause}"));

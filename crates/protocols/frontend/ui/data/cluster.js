@@ -65,7 +65,7 @@ export const verdict = (cluster) => ({
 });
 
 /** The kinds of problems that are failures even while the cluster is available. */
-const FAILURES = ["read-only", "member-down", "audit-failing", "service-down"];
+const FAILURES = ["read-only", "member-down", "low-disk", "audit-failing", "service-down"];
 
 /** @param {Cluster} cluster @returns {(ClusterProblem & { tone: Tone })[]} */
 export const problemsOf = ({ status }) =>

@@ -2,7 +2,7 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use quorate_registry::{DiskSpace, Registry};
+use quorate_consensus::{Consensus, DiskSpace, Shortage};
 use quorate_storage::{Ballast, DataDir, MemoryDisk};
 use quorate_timeline::Store;
 use tokio::{
@@ -21,11 +21,14 @@ const INTERVAL: Duration = Duration::from_millis(250);
 /// additional space.
 const CRITICAL_FREE_BYTES: u64 = 32 << 20;
 
+/// Fewer free inodes are a shortage. Each long record of the log is a file, so they last for 64 MiB at least.
+const FREE_INODES_MIN: u64 = 1_000;
+
 /// Monitors the free space of a disk.
 pub(in crate::node) struct DiskMonitor {
     disk: Arc<MonitoredDisk>,
     reserve: DiskReserve,
-    registry: Registry,
+    consensus: Consensus,
     timeline: Option<Store>,
     /// Whether the timeline has had to give way. It is logged once.
     has_shrunk_timeline: bool,
@@ -49,6 +52,8 @@ struct DiskSpaceSample {
     free: u64,
     /// The allocated size of the ballast.
     ballast: u64,
+    /// Absent if the file system has no limit.
+    free_inodes: Option<u64>,
 }
 
 /// What to do with the ballast.
@@ -63,11 +68,11 @@ enum BallastAction {
 
 impl DiskMonitor {
     /// Returns `None` if the disk has no known limit.
-    pub(in crate::node) fn new(disk: &OpenDisk, reserve: DiskReserve, registry: Registry) -> Option<Self> {
+    pub(in crate::node) fn new(disk: &OpenDisk, reserve: DiskReserve, consensus: Consensus) -> Option<Self> {
         Some(Self {
             disk: Arc::new(MonitoredDisk::new(&disk.handle, reserve)?),
             reserve,
-            registry,
+            consensus,
             timeline: disk.timeline_store(),
             has_shrunk_timeline: false,
             low: false,
@@ -119,25 +124,11 @@ impl DiskMonitor {
         }
     }
 
-    /// Reports the free space to the cluster, and logs when a shortage starts and ends.
+    /// Reports the free space to the cluster, which logs a shortage as a problem.
     fn report(&mut self, sample: DiskSpaceSample) {
-        let low = self.reserve.is_low(sample, self.low);
-        let DiskReserve { floor_bytes, .. } = self.reserve;
-        let (free_bytes, changed) = (sample.free, low != self.low);
-        self.low = low;
-        self.registry.note_disk(DiskSpace {
-            free_bytes,
-            shortage: self.reserve.shortage(low),
-        });
-        match (changed, low) {
-            (true, true) => tracing::error!(
-                free_bytes,
-                floor_bytes,
-                "low disk space: on a voter, this blocks all writes that add data; a spare cannot take a vote"
-            ),
-            (true, false) => tracing::info!(free_bytes, "disk space is sufficient again"),
-            (false, _) => {}
-        }
+        let space = self.reserve.space(sample, self.low);
+        self.low = space.shortage.is_some();
+        self.consensus.report_disk(space);
     }
 
     async fn delete_ballast(&mut self, free_bytes: u64) {
@@ -189,10 +180,12 @@ impl MonitoredDisk {
             Self::Directory { directory, ballast } => Ok(DiskSpaceSample {
                 free: directory.free_bytes()?,
                 ballast: ballast.reserved_len()?,
+                free_inodes: directory.free_inodes()?,
             }),
             Self::Memory(disk) => Ok(DiskSpaceSample {
                 free: disk.free_bytes().unwrap_or(u64::MAX),
                 ballast: 0,
+                free_inodes: None,
             }),
         }
     }
@@ -226,11 +219,11 @@ async fn run_blocking<T: Send + 'static>(
     }
 }
 
-/// Describes a shortage of disk space, based on a single sample.
-pub(in crate::node) async fn shortage(disk: &DiskHandle, reserve: DiskReserve) -> Option<String> {
+/// The space of a disk, based on a single sample.
+pub(in crate::node) async fn measure(disk: &DiskHandle, reserve: DiskReserve) -> Option<DiskSpace> {
     let disk = Arc::new(MonitoredDisk::new(disk, reserve)?);
     let sample = run_blocking(&disk, MonitoredDisk::sample).await.ok()?;
-    reserve.shortage(reserve.is_low(sample, false))
+    Some(reserve.space(sample, false))
 }
 
 /// Deletes files of the timeline, and then the ballast, if the disk is too full to open the log.
@@ -243,6 +236,7 @@ pub(in crate::node) fn free_space_if_full(directory: &DataDir, reserve: DiskRese
         let sample = DiskSpaceSample {
             free,
             ballast: ballast.reserved_len()?,
+            free_inodes: None,
         };
         if !sample.is_critical() {
             return Ok(());
@@ -279,9 +273,20 @@ impl DiskReserve {
         self.usable_bytes(sample) < required
     }
 
-    fn shortage(self, low: bool) -> Option<String> {
-        let floor_bytes = self.floor_bytes;
-        low.then(|| format!("less than {floor_bytes} bytes of disk are free, not counting the ballast file"))
+    /// Inodes have the same margin as bytes, and a floor of 0 bytes turns both checks off.
+    fn space(self, sample: DiskSpaceSample, was_low: bool) -> DiskSpace {
+        let inodes_min = FREE_INODES_MIN + if was_low { FREE_INODES_MIN / 8 } else { 0 };
+        let shortage = if self.is_low(sample, was_low) {
+            Some(Shortage::Bytes)
+        } else if self.floor_bytes > 0 && sample.free_inodes.is_some_and(|free| free < inodes_min) {
+            Some(Shortage::Inodes)
+        } else {
+            None
+        };
+        DiskSpace {
+            free_bytes: Some(sample.free),
+            shortage,
+        }
     }
 
     fn recovery_bytes(self) -> u64 {
@@ -325,6 +330,7 @@ mod tests {
         DiskSpaceSample {
             free: free_mib * MIB,
             ballast: ballast_mib * MIB,
+            free_inodes: None,
         }
     }
 
@@ -350,6 +356,22 @@ mod tests {
             most.is_low(sample(1, 0), true),
             "the largest floor overflows when the recovery margin is added"
         );
+    }
+
+    #[test]
+    fn few_inodes_are_a_shortage_unless_the_check_is_off() {
+        let shortage = |floor_mib, free_inodes, was_low| {
+            let sample = DiskSpaceSample {
+                free_inodes,
+                ..sample(10_000, 0)
+            };
+            reserve(floor_mib, 0).space(sample, was_low).shortage
+        };
+        assert_eq!(shortage(256, Some(999), false), Some(Shortage::Inodes));
+        assert_eq!(shortage(256, Some(1_000), false), None);
+        assert_eq!(shortage(256, Some(1_000), true), Some(Shortage::Inodes));
+        assert_eq!(shortage(256, None, true), None);
+        assert_eq!(shortage(0, Some(0), false), None);
     }
 
     #[test]

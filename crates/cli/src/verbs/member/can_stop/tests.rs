@@ -28,7 +28,6 @@ fn healthy(voters: u64) -> Evidence {
         has_renewals: true,
         applied_index: LogIndex::new(49),
         members_index: LogIndex::ZERO,
-        read_only: None,
         faults: BTreeMap::new(),
         has_self_test: true,
         disk_problem: None,
@@ -112,9 +111,6 @@ fn unsettled_cluster_prevents_every_stop() {
         second(it).members_index = LogIndex::new(50);
     });
     expect("does not follow", |it| it.leader.0 = Term::new(1));
-    expect("read-only: full", |it| {
-        second(it).read_only = Some("full".to_owned());
-    });
 }
 
 #[test]
@@ -123,14 +119,3 @@ fn bad_link_outside_the_remaining_quorum_does_not_prevent_a_stop() {
     assert_eq!(reasons(3, |it| break_link(it, 4)), "");
 }
 
-#[test]
-fn only_the_member_with_the_full_disk_can_stop_in_a_read_only_cluster() {
-    for (place, full) in [("the leader", 1), ("member 3", 3), ("member 4 (node-1)", 4)] {
-        for stopping in [1, 3, 4] {
-            let mut evidence = healthy(5);
-            second(&mut evidence).read_only = Some(format!("on {place}, full"));
-            let expected = (stopping != full).then(|| format!("the cluster is read-only: on {place}, full"));
-            assert_eq!(evidence.cluster_obstacle(&BTreeSet::from([id(stopping)])), expected);
-        }
-    }
-}

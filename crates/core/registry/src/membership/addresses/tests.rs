@@ -101,6 +101,7 @@ fn only_running_members_that_advertise_other_addresses_have_moved() {
         leader: id(1),
         silence_max: Duration::from_secs(2),
         unlinked: Vec::new(),
+        disks: crate::membership::tests::disks_with_space(&status),
     };
     let report = |advertised: Option<u64>| NodeReport {
         addresses: advertised.map(addresses),

@@ -58,6 +58,7 @@ fn next(members: Vec<Member>, is_joint: bool) -> Option<PromoterStep> {
         leader: id(1),
         silence_max: Duration::from_secs(2),
         unlinked: Vec::new(),
+        disks: crate::membership::tests::disks_with_space(&status),
     };
     next_step(&rules, is_joint)
 }

@@ -51,6 +51,7 @@ fn rules(status: &Status) -> MembershipRules<'_> {
         leader: id(1),
         silence_max: SILENCE_MAX,
         unlinked: Vec::new(),
+        disks: crate::membership::tests::disks_with_space(status),
     }
 }
 
@@ -270,4 +271,20 @@ fn member_becomes_a_spare_under_the_rules_of_a_demotion() {
     }
     assert_eq!(rules.make_spare(id(5)), Decision::AlreadyDone);
     assert_reason(&rules.cannot_lead(id(5)).unwrap(), &["is a spare", "choose a voter"]);
+}
+
+#[test]
+fn member_without_known_disk_space_gets_neither_a_vote_nor_the_leadership() {
+    let status = leading([voter(1), voter(2), voter(3), learner(4), learner(5)]);
+    let mut rules = rules(&status);
+    for number in [2, 4] {
+        rules.disks.get_mut(&id(number)).unwrap().shortage = Some(quorate_consensus::Shortage::Inodes);
+    }
+    assert_reason(&rules.promote(id(4)), &["member 4 is short of inodes"]);
+    assert_reason(&rules.replace(id(3), id(4)), &["member 4 is short of inodes"]);
+    assert_reason(&rules.cannot_lead(id(2)).unwrap(), &["member 2 is short of inodes"]);
+    assert!(matches!(rules.replace(id(5), id(4)), Decision::Apply(_)));
+    assert!(matches!(rules.replace(id(2), id(5)), Decision::Apply(_)));
+    rules.disks.remove(&id(5));
+    assert_reason(&rules.promote(id(5)), &["member 5 has not reported"]);
 }

@@ -78,7 +78,16 @@ pub(super) fn decide(
     if spares().next().is_none() || rules.cannot_commit().is_some() {
         return None;
     }
-    let Some(voter) = voters().find(|it| is_lost(of(it).health) && of(it).silent_for >= replace_after) else {
+    let is_silent = |it: &&Member| is_lost(of(it).health) && of(it).silent_for >= replace_after;
+    // A leader that is short of space hands over first.
+    let is_short = |it: &&Member| {
+        of(it).health == MemberHealth::FullDisk && of(it).faulty_for >= replace_after && it.id != rules.leader
+    };
+    let (voter, cause, state) = if let Some(voter) = voters().find(is_silent) {
+        (voter, ExchangeCause::Silent, "is silent")
+    } else if let Some(voter) = voters().find(is_short) {
+        (voter, ExchangeCause::LowDisk, "is short of disk space")
+    } else {
         return decide_spread(rules, conditions, replace_after);
     };
     let obstacle = |member: &Member| {
@@ -100,10 +109,10 @@ pub(super) fn decide(
         )
     });
     if let Some(spare) = best {
-        return Some(exchange_step(voter, spare, ExchangeCause::Silent));
+        return Some(exchange_step(voter, spare, cause));
     }
     let reasons = spares().filter_map(obstacle).collect::<Vec<_>>().join("; ");
-    let message = format!("member {} is silent, and no spare is ready: {reasons}", voter.label());
+    let message = format!("member {} {state}, and no spare is ready: {reasons}", voter.label());
     let advice = "repair the voter or a spare, or start another spare";
     Some(SpareStep::Blocked(blocked(message, advice)))
 }

@@ -71,6 +71,7 @@ fn rules_for(status: &Status) -> MembershipRules<'_> {
         leader: id(1),
         silence_max: Duration::from_secs(2),
         unlinked: Vec::new(),
+        disks: crate::membership::tests::disks_with_space(status),
     }
 }
 
@@ -89,6 +90,10 @@ fn decisions_follow_the_table() {
         ("V V V:dead L", "nothing"),
         ("V V V:dead L S", "Silent: 3 to 5"),
         ("V V V:stopped S", "nothing"),
+        ("V V V:full S", "LowDisk: 3 to 4"),
+        ("V:full V V S", "nothing"),
+        ("V V:full V:dead S", "Silent: 3 to 4"),
+        ("V V V:full S:full", "member 4 is short of disk space"),
         ("V V V:unconfirmed S", "nothing"),
         ("V V V:cut S", "nothing"),
         ("V V:stopped V:dead S S", "nothing"),

@@ -1,0 +1,46 @@
+//! The disk space of the members, which their reports carry.
+//!
+//! A member that is short of space keeps appending, and exits when its disk is full. So no quorum may depend on it: while
+//! the voters with space are no majority, the leader rejects commands that make the state grow.
+
+use quorate_model::MemberId;
+
+use super::Consensus;
+use crate::{health::DiskSpace, status::Member};
+
+impl Consensus {
+    /// Records the space on the disk of this member. The end of a shortage resumes snapshots.
+    pub fn report_disk(&self, space: DiskSpace) {
+        let before = self.health.set_disk_space(space);
+        if before.shortage.is_some() && space.shortage.is_none() {
+            self.snapshots.resume();
+        }
+    }
+
+    /// The space on the disk of a member; absent without a recent report.
+    pub fn disk_space(&self, member: MemberId) -> Option<DiskSpace> {
+        if member == self.identity.member_id {
+            return Some(self.health.disk_space());
+        }
+        Some(self.health.report_of(member)?.space)
+    }
+
+    /// Adds the free bytes that the members have reported.
+    pub fn fill_free_disk_bytes(&self, members: &mut [Member]) {
+        for member in members {
+            member.free_disk_bytes = self.disk_space(member.id).and_then(|space| space.free_bytes);
+        }
+    }
+
+    /// Returns why the cluster rejects commands that make the state grow; `None` if it accepts them.
+    pub fn read_only_reason(&self) -> Option<String> {
+        if !self.health.read_only.get() {
+            return None;
+        }
+        let topology = self.topology();
+        let shortages = topology.short_voters().into_iter();
+        let shortages = shortages.map(|(id, shortage)| format!("member {} {shortage}", self.label(id)));
+        let shortages = shortages.reduce(|all, next| format!("{all}, {next}"))?;
+        Some(format!("{shortages}, and the other running voters are no majority"))
+    }
+}
