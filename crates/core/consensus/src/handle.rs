@@ -424,6 +424,11 @@ impl Consensus {
         &self.log
     }
 
+    /// The clock of this member. Its wall-clock time is the median of the voters if its own differs from that.
+    pub fn clock(&self) -> Arc<dyn Clock> {
+        self.wall_clock.clone()
+    }
+
     pub(crate) fn wall_clock(&self) -> &WallClock {
         &self.wall_clock
     }

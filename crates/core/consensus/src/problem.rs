@@ -38,6 +38,8 @@ pub enum ProblemKind {
     PacketLoss,
     /// The syncs of a member are slow, or do not end.
     SlowDisk,
+    /// The wall clock of a member differs from the median of the voters.
+    WrongClock,
     /// A member cannot reach checked instances that other members reach.
     InstancesUnreachable,
     /// A member has not caught up with a leader.
@@ -81,6 +83,7 @@ impl ProblemKind {
             Self::LargePacketsLost => "large-packets-lost",
             Self::PacketLoss => "packet-loss",
             Self::SlowDisk => "slow-disk",
+            Self::WrongClock => "wrong-clock",
             Self::InstancesUnreachable => "instances-unreachable",
             Self::NotReady => "not-ready",
             Self::ExchangeBlocked => "exchange-blocked",

@@ -1,12 +1,11 @@
-//! The wall-clock time that a leader writes into its entries.
+//! The wall-clock time of the cluster: for log entries, for the expiry of tokens, and for every stored time.
 //!
-//! An entry from the future makes the time step back later, which ends past resolves by time. A leader
-//! therefore compares its clock with those of the other voters, which the tests of links carry, and uses their median
-//! if its own is wrong.
+//! A member compares its clock with those of the voters, which the tests of links carry, and uses their median if its
+//! own is wrong.
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::{AtomicI64, Ordering}},
     time::Duration,
 };
 
@@ -19,12 +18,17 @@ const SKEW_MS_MAX: i128 = 5_000;
 /// How far a leader may advance the time before it knows the clock of another voter: enough for a restart of all.
 const UNCONFIRMED_MS_MAX: i128 = 60_000;
 
+/// A clock is a problem beyond this distance from the median, which the delay of a message does not explain.
+const SKEW_MS_SHOWN: i128 = 2 * SKEW_MS_MAX;
+
 /// The wall clock of this member, corrected by those of the other voters.
 #[derive(Debug)]
 pub(crate) struct WallClock {
     member_id: u64,
     clock: Arc<dyn Clock>,
     offsets: Mutex<Offsets>,
+    /// The offset of the corrected time at the last [`WallClock::update`]. Each request reads it, so it has no lock.
+    agreed: AtomicI64,
     late_commit: Notify,
 }
 
@@ -37,8 +41,6 @@ struct Offsets {
     applied: Option<i128>,
     /// The last time of the state, to detect a step back.
     applied_ms: Option<u64>,
-    /// Whether the last stamp was corrected.
-    is_corrected: bool,
     /// The time of the oldest entry whose late commit is not recorded yet.
     late_ms: Option<u64>,
     /// The time of the last entry before the latest election. Absent in a new or restored cluster.
@@ -47,12 +49,35 @@ struct Offsets {
 
 impl WallClock {
     pub(crate) fn new(member_id: u64, clock: Arc<dyn Clock>) -> Self {
-        Self {
+        let wall_clock = Self {
             member_id,
             clock,
             offsets: Mutex::default(),
+            agreed: AtomicI64::default(),
             late_commit: Notify::new(),
+        };
+        wall_clock.update();
+        wall_clock
+    }
+
+    /// Compares the clocks again, for [`Clock::wall_ms`].
+    pub(crate) fn update(&self) {
+        let offset = self.offset_of(self.correct(self.own_ms()));
+        self.agreed.store(offset.try_into().unwrap_or(i64::MAX), Ordering::Relaxed);
+    }
+
+    /// The members whose clocks are wrong, each with the milliseconds by which it is ahead.
+    pub(crate) fn wrong_clocks(&self) -> Vec<(u64, i128)> {
+        let own_ms = self.own_ms();
+        let median = self.offset_of(self.correct(own_ms));
+        let offsets = self.lock();
+        let peers = offsets.peers.iter();
+        let mut clocks: Vec<_> = peers.filter_map(|(id, (_, offset))| Some((*id, (*offset)?))).collect();
+        if !clocks.is_empty() {
+            clocks.push((self.member_id, self.offset_of(own_ms)));
         }
+        let errors = clocks.into_iter().map(|(id, offset)| (id, offset - median));
+        errors.filter(|(_, error)| error.abs() > SKEW_MS_SHOWN).collect()
     }
 
     /// Sets the members, and whether each of them votes.
@@ -121,17 +146,7 @@ impl WallClock {
 
     /// The time for an entry that is appended now.
     pub(crate) fn stamp(&self) -> u64 {
-        let own_ms = self.own_ms();
-        let used_ms = self.correct(own_ms);
-        let is_corrected = used_ms != own_ms;
-        if !std::mem::replace(&mut self.lock().is_corrected, is_corrected) && is_corrected {
-            tracing::warn!(
-                own_ms,
-                used_ms,
-                "the other voters do not confirm this clock: events get another time"
-            );
-        }
-        used_ms
+        self.correct(self.own_ms())
     }
 
     fn correct(&self, own_ms: u64) -> u64 {
@@ -167,6 +182,21 @@ impl WallClock {
     }
 }
 
+impl Clock for WallClock {
+    fn now(&self) -> Duration {
+        self.clock.now()
+    }
+
+    fn wall_ms(&self) -> u64 {
+        let own_ms = self.own_ms();
+        let error = self.offset_of(own_ms) - i128::from(self.agreed.load(Ordering::Relaxed));
+        if error.abs() <= SKEW_MS_MAX {
+            return own_ms;
+        }
+        u64::try_from(i128::from(own_ms) - error).unwrap_or(own_ms)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
@@ -198,6 +228,39 @@ mod tests {
             assert_eq!(stamp(NOW, &[wrong, NOW - 30], NOW), NOW);
             assert_eq!(stamp(NOW, &[wrong], NOW - 30), NOW);
         }
+    }
+
+    #[derive(Debug)]
+    struct SetClock(std::sync::atomic::AtomicU64);
+
+    impl Clock for SetClock {
+        fn now(&self) -> Duration {
+            Duration::ZERO
+        }
+
+        fn wall_ms(&self) -> u64 {
+            self.0.load(Ordering::Relaxed)
+        }
+    }
+
+    #[test]
+    fn member_whose_clock_jumps_keeps_the_time_of_the_voters_and_is_named() {
+        let clock = Arc::new(SetClock(NOW.into()));
+        let wall_clock = WallClock::new(1, clock.clone());
+        wall_clock.set_members((1..=3).map(|id| (id, true)));
+        wall_clock.note_peer(2, NOW);
+        wall_clock.note_peer(3, NOW);
+        assert_eq!(wall_clock.wrong_clocks(), []);
+        clock.0.store(NOW + 730 * DAY, Ordering::Relaxed);
+        assert_eq!(wall_clock.wall_ms(), NOW, "before the next comparison");
+        wall_clock.update();
+        assert_eq!(wall_clock.wall_ms(), NOW);
+        assert_eq!(wall_clock.wrong_clocks(), [(1, i128::from(730 * DAY))]);
+
+        wall_clock.note_peer(2, NOW + 730 * DAY);
+        wall_clock.update();
+        assert_eq!(wall_clock.wall_ms(), NOW + 730 * DAY);
+        assert_eq!(wall_clock.wrong_clocks(), [(3, -i128::from(730 * DAY))]);
     }
 
     #[test]

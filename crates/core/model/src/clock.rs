@@ -11,6 +11,6 @@ pub trait Clock: fmt::Debug + Send + Sync + 'static {
     /// Comparable only with other readings of the same clock. Never send it to another member.
     fn now(&self) -> Duration;
 
-    /// Milliseconds of wall-clock time since the Unix epoch. For display and to align batches: no result depends on it.
+    /// Milliseconds of wall-clock time since the Unix epoch. For display, and for the expiry of credentials.
     fn wall_ms(&self) -> u64;
 }

@@ -44,8 +44,6 @@ pub struct Parts {
     pub consensus: Consensus,
     /// Opens connections to other members.
     pub connector: Arc<dyn Connector>,
-    /// The clock of the node.
-    pub clock: Arc<dyn Clock>,
     /// Limits on concurrent operations.
     pub limits: Limits,
     /// The silence after which this member, as the leader, replaces a voter by a spare.
@@ -145,13 +143,13 @@ impl Registry {
         let had_state_at_start = parts.consensus.view().cluster().is_some();
         let Parts {
             consensus,
-            clock,
             limits,
             tasks,
             urgent_tasks,
             limit_reports,
             ..
         } = parts;
+        let clock = consensus.clock();
         // Requests of clients are batched on the runtime that serves them: the busier it is, the larger the batches.
         let reader = Reader::start(consensus.clone(), Arc::clone(&clock), limits, &tasks);
         let urgent_reader = reader.start_another(limits, &urgent_tasks);
@@ -247,7 +245,7 @@ impl Registry {
         self.shared.consensus.counters()
     }
 
-    /// The clock of the node.
+    /// The clock of the node, with the wall-clock time of the cluster.
     pub fn clock(&self) -> &Arc<dyn Clock> {
         &self.shared.clock
     }

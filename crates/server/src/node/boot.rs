@@ -93,8 +93,8 @@ pub(super) async fn boot(
     start_log_retention(consensus.clone(), &tasks.peers);
     // Before the first report to other members, which may give this one a vote.
     consensus.report_disk(super::disk::space::measure(&disk.handle, reserve).await.unwrap_or_default());
-    let instances = InstanceClient::new(probing.clone(), Arc::clone(&clock));
-    let registry = start_registry(&consensus, &connector, &clock, &mut *random, probing, process, tasks);
+    let instances = InstanceClient::new(probing.clone(), consensus.clock());
+    let registry = start_registry(&consensus, &connector, &mut *random, probing, process, tasks);
     if let Some(timeline) = &disk.timeline {
         timeline.attach(&consensus, &registry);
     }
@@ -160,7 +160,6 @@ fn start_log_retention(consensus: Consensus, tasks: &Tasks) {
 fn start_registry(
     consensus: &Consensus,
     connector: &Arc<dyn Connector>,
-    clock: &Arc<dyn Clock>,
     random: &mut (dyn Rng + Send),
     probing: ProbeConfig,
     process: ProcessParts,
@@ -169,7 +168,6 @@ fn start_registry(
     Registry::start(quorate_registry::Parts {
         consensus: consensus.clone(),
         connector: Arc::clone(connector),
-        clock: Arc::clone(clock),
         limits: Limits::default(),
         seed: random.next_u64(),
         secrets: StdRng::from_rng(random),

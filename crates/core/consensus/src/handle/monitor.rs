@@ -71,6 +71,7 @@ impl Consensus {
             members: &self.status().members,
             topology: &topology,
             replication_waits: self.health.replication_waits(),
+            wrong_clocks: self.wall_clock().wrong_clocks(),
             running_within: self.timing.link_timeout().saturating_sub(self.timing.link_interval()),
         };
         let mut problems = diagnosis.problems();
@@ -207,6 +208,7 @@ impl Consensus {
                 ..disk.tick(&self.log, leader.is_some())
             });
             self.observe_replication();
+            self.wall_clock().update();
             let topology = self.topology();
             self.health.isolated.set(topology.is_isolated(own, self.leader()));
             self.health

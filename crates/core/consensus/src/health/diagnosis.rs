@@ -30,6 +30,8 @@ pub(crate) struct Diagnosis<'a> {
     pub(crate) topology: &'a Topology,
     /// For how long followers that lack committed entries have acknowledged none. Only the leader knows these times.
     pub(crate) replication_waits: BTreeMap<MemberId, Duration>,
+    /// The ids of the members with a wrong clock, each with the milliseconds by which it is ahead.
+    pub(crate) wrong_clocks: Vec<(u64, i128)>,
     /// A member with a younger report is still running, even if links to it are down.
     pub(crate) running_within: Duration,
 }
@@ -56,6 +58,7 @@ impl Diagnosis<'_> {
             problems.extend(self.stall(*id, report));
             problems.extend(self.low_disk(*id, report));
             problems.extend(self.slow_disk(*id, report));
+            problems.extend(self.wrong_clock(*id));
         }
         for id in running {
             if problems.iter().all(|problem| problem.member != Some(id)) {
@@ -170,6 +173,21 @@ impl Diagnosis<'_> {
         };
         let advice = format!("check the disk of {name} for errors, throttling and the load of other programs");
         Some(problem(ProblemKind::SlowDisk, Some(id), message, &advice))
+    }
+
+    fn wrong_clock(&self, id: MemberId) -> Option<Problem> {
+        let (_, error_ms) = self.wrong_clocks.iter().find(|(member, _)| *member == id.get())?;
+        let distance = match (error_ms.abs() + 500) / 1_000 {
+            seconds @ ..120 => format!("{seconds} s"),
+            seconds @ ..7_200 => format!("{} min", (seconds + 30) / 60),
+            seconds @ ..172_800 => format!("{} h", (seconds + 1_800) / 3_600),
+            seconds => format!("{} days", (seconds + 43_200) / 86_400),
+        };
+        let direction = if *error_ms > 0 { "ahead of" } else { "behind" };
+        let name = self.name(id);
+        let message = format!("the clock of {name} is {distance} {direction} the median of the voters");
+        let advice = format!("check the time synchronization of {name}; meanwhile, it uses that median");
+        Some(problem(ProblemKind::WrongClock, Some(id), message, &advice))
     }
 
     /// Explains the links in `state` with few members: the member with the most such links first.

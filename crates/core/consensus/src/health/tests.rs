@@ -68,6 +68,7 @@ fn problems(topology: &Topology, replication_waits: BTreeMap<MemberId, Duration>
         members: &members,
         topology,
         replication_waits,
+        wrong_clocks: Vec::new(),
         running_within: SECOND,
     };
     diagnosis.problems()
