@@ -61,6 +61,7 @@ pub struct Keys {
     /// Has the namespace, the consistency and the propagation barrier.
     client: Client,
     comment: Comment,
+    undoable: bool,
 }
 
 // === impl Client ===
@@ -73,6 +74,7 @@ impl Client {
         Keys {
             client: client.with_consistency(Consistency::Linearizable),
             comment: Comment::default(),
+            undoable: false,
         }
     }
 }
@@ -99,6 +101,13 @@ impl Keys {
     #[must_use]
     pub fn comment(mut self, comment: Comment) -> Self {
         self.comment = comment;
+        self
+    }
+
+    /// Lets a deletion fail with `LIMIT_EXCEEDED` if the history cannot keep its keys for a rollback.
+    #[must_use]
+    pub fn undoable(mut self, undoable: bool) -> Self {
+        self.undoable = undoable;
         self
     }
 

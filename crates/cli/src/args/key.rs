@@ -141,6 +141,9 @@ pub(crate) struct KeyDeleteArgs {
     /// Delete all keys with the prefix, and break their locks.
     #[arg(long, conflicts_with_all = ["if_revision", "token", "lock", "force"])]
     pub(crate) recursive: bool,
+    /// Delete the keys even if the history cannot keep them, so that no rollback can restore them.
+    #[arg(long)]
+    pub(crate) permanent: bool,
     #[command(flatten)]
     pub(crate) condition: KeyConditionArgs,
     #[command(flatten)]

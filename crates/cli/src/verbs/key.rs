@@ -17,7 +17,7 @@ use std::{
 };
 
 use quorate_client::{
-    ClusterResponse, Error,
+    ClusterResponse, Error, Reason,
     keys::{KeyEvent, KeyWatcher, Keys, Written},
 };
 use quorate_model::{
@@ -91,16 +91,21 @@ async fn put(context: &Context, args: &KeyPutArgs) -> Result<(), Failure> {
 }
 
 async fn delete(context: &Context, args: &KeyDeleteArgs) -> Result<(), Failure> {
-    let keys = writer(context, &args.write);
-    let response = if args.recursive {
-        context
-            .send_write(&args.write.wait, keys.delete_prefix(args.prefix()?))
-            .await?
-    } else {
-        let transaction = args.condition.add_to(keys.transaction(), &args.key);
-        let transaction = transaction.delete(args.key.clone());
-        context.send_write(&args.write.wait, keys.transact(transaction)).await?
+    let keys = writer(context, &args.write).undoable(!args.permanent);
+    let prefix = args.recursive.then(|| args.prefix()).transpose()?;
+    let deletion = async {
+        let result = if let Some(prefix) = prefix {
+            keys.delete_prefix(prefix).await
+        } else {
+            let transaction = args.condition.add_to(keys.transaction(), &args.key);
+            keys.transact(transaction.delete(args.key.clone())).await
+        };
+        if !args.permanent && result.as_ref().is_err_and(|it| it.reason() == Some(Reason::LimitExceeded)) {
+            output::print_message(format_args!("--permanent confirms a deletion that cannot be undone"));
+        }
+        result
     };
+    let response = context.send_write(&args.write.wait, deletion).await?;
     print_written(context, &response, KeyChange::Deleted)?;
     if response.value.changed > 0 {
         return Ok(());

@@ -48,7 +48,8 @@ impl Keys {
         let request = |common: pb::TransactRequest| {
             single!(
                 DeleteKeyRequest {
-                    key: name.as_str().to_owned()
+                    key: name.as_str().to_owned(),
+                    undoable: common.undoable
                 },
                 common
             )
@@ -66,7 +67,8 @@ impl Keys {
             single!(
                 DeletePrefixRequest {
                     prefix: prefix,
-                    any_prefix: true
+                    any_prefix: true,
+                    undoable: common.undoable
                 },
                 common
             )
@@ -166,6 +168,7 @@ impl Keys {
             let write = WriteKeys {
                 transaction: transaction.clone(),
                 in_steps: false,
+                undoable: self.undoable,
                 key,
                 propagate: client.propagate,
             };

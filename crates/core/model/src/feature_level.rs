@@ -47,6 +47,8 @@ impl FeatureLevel {
     /// | 5 | a drain ends when another host takes its id; all recovered guards end at once |
     /// | 5 | the cluster records how long its clients can keep an old state |
     /// | 5 | members check the host of a service that the Consul API registers without a check |
+    /// | 5 | a rollback in steps is checked as a whole, and keeps the versions that it needs |
+    /// | 5 | the cluster records the time of its last backup |
     pub const NEWEST: Self = Self(5);
 
     /// The level from which all members can run the [check of a host](crate::Check::of_host).
@@ -129,6 +131,12 @@ impl FeatureLevel {
 
     /// The level from which the state has the longest [bound](crate::client_bounds) of the clients of the cluster.
     pub const CLIENT_BOUND: Self = Self(5);
+
+    /// The level from which a rollback in steps is checked as a whole, and keeps the versions that it needs.
+    pub const COMPLETE_ROLLBACKS: Self = Self(5);
+
+    /// The level from which the state has the time of the last backup.
+    pub const BACKUP_TIME: Self = Self(5);
 
     /// The level with this number, which may be higher than this version supports.
     pub const fn new(level: u8) -> Self {

@@ -43,6 +43,12 @@ pub enum Error {
         /// The time after which a retry makes sense.
         retry_after: Duration,
     },
+    /// The history cannot keep the keys that a deletion has to leave there.
+    #[error(
+        "no rollback could undo this deletion, because the history has no room for it or its depth is 0; nothing was \
+         deleted"
+    )]
+    NotUndoable,
     /// The cluster is read-only: it rejects writes that need more space.
     #[error("the cluster is read-only ({reason}), nothing was done: free disk space, or remove instances")]
     ReadOnly {

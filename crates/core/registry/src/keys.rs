@@ -147,6 +147,25 @@ impl CallerRegistry {
         })
     }
 
+    /// Returns a function that fails if no rollback could undo the deletions of a transaction. It belongs on a worker.
+    pub async fn require_undo(
+        &self,
+        transaction: &TransactionParts,
+        time_left: Duration,
+    ) -> Result<impl FnOnce() -> Result<(), Error> + Send + use<>, Error> {
+        let deletions = transaction.operations.iter().filter(|it| matches!(it, Operation::Delete(_)));
+        let scopes = deletions.map(|it| KeyScope::new(transaction.namespace.clone(), it.range()));
+        let query = |state: &State, grants: &Grants| {
+            // The write itself is refused for the other scopes.
+            let may_write = |scope: &KeyScope| grants.allows(&KeyPermission::Scope(KeyAction::Write, scope.clone()).into());
+            Ok((Box::new(state.clone()), scopes.filter(may_write).collect::<Vec<_>>()))
+        };
+        let needs = KeyPermission::Any(KeyAction::Write).into();
+        let mode = (KeySelection::All, Consistency::Linearizable);
+        let (state, scopes) = self.read_keys(needs, mode, time_left, query).await?.value;
+        Ok(move || state.can_undo_deletion(&scopes).then_some(()).ok_or(Error::NotUndoable))
+    }
+
     /// Returns the size and the settings of the store.
     pub async fn key_store(&self, time_left: Duration) -> Result<WithHeader<KeyStoreStatus>, Error> {
         let query = |state: &State, grants: &Grants| {

@@ -5,6 +5,7 @@
 mod boundaries;
 mod entries;
 mod eviction;
+mod extension;
 mod gaps;
 mod group;
 mod history;
@@ -26,6 +27,7 @@ use quorate_model::{
 use crate::token_shares::TokenShares;
 use boundaries::{Boundaries, PathSet};
 use entries::Entries;
+pub(crate) use extension::Extension;
 use gaps::Gaps;
 pub(crate) use gaps::{Gap, GapKind};
 pub(crate) use group::Group;
@@ -60,6 +62,7 @@ pub struct KeyStore {
     history: Versions,
     /// For each group, by the revision that replaced them: an old value is needed most just after it was overwritten.
     history_by_age: EvictionQueue<(Revision, Key, Revision)>,
+    extension: Option<Extension>,
     /// The held and the delayed keys.
     lock_usage: Usage,
     delays: OrdMap<Key, Delay>,

@@ -218,6 +218,8 @@ pub enum Limit {
     ReadWithWrites,
     /// Bytes of one instance, from feature level 4 on.
     LargeInstanceLen,
+    /// Bytes of the history during a rollback in steps.
+    ExtendedHistory,
 }
 
 // === impl Rejection ===
@@ -267,6 +269,7 @@ impl Limit {
             Self::Keys => keys::limits::KEYS_MAX as u64,
             Self::KeysPerTransaction => keys::limits::CHANGES_MAX as u64,
             Self::ExaminedKeys => EXAMINED_KEYS_MAX as u64,
+            Self::ExtendedHistory => keys::limits::EXTENDED_HISTORY_LEN_MAX,
             Self::KeysPerLease => keys::limits::KEYS_PER_LEASE_MAX as u64,
             Self::LockDelays => keys::limits::DELAYS_MAX as u64,
             Self::HistoryDepths => keys::limits::DEPTH_RULES_MAX as u64,
@@ -304,6 +307,7 @@ impl std::fmt::Display for Limit {
             }
             Self::KeysPerTransaction => "changes in one transaction: send the operation on the prefix alone",
             Self::ExaminedKeys => "examined keys (a tenth of that in a transaction): use longer prefixes",
+            Self::ExtendedHistory => "bytes of the history during a rollback: roll back longer prefixes",
             Self::KeysPerLease => "locks of one lease: use another lease",
             Self::LockDelays => "keys with a lock delay: release locks before their leases end",
             Self::HistoryDepths => "prefixes with a depth of their own",

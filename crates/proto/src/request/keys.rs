@@ -81,6 +81,8 @@ pub struct WriteKeys {
     pub transaction: TransactionParts,
     /// Whether its only operation, on a prefix, may take several log entries.
     pub in_steps: bool,
+    /// Whether it is refused if no rollback could undo its deletions.
+    pub undoable: bool,
     /// The key that identifies repetitions.
     pub key: Option<RequestKey>,
     /// How long to wait for the propagation; not at all if absent.
@@ -228,6 +230,7 @@ impl TryFrom<pb::TransactRequest> for WriteKeys {
         Ok(Self {
             transaction,
             in_steps: false,
+            undoable: message.undoable,
             key: message
                 .request_key
                 .map(|it| key::parse(it, "request_key"))
@@ -249,6 +252,7 @@ impl From<WriteKeys> for pb::TransactRequest {
             conditions: write.transaction.conditions.into_iter().map(Into::into).collect(),
             operations: operations.collect(),
             force: write.transaction.force,
+            undoable: write.undoable,
             comment: write.transaction.comment.into(),
             request_key: write.key.map(key::to_wire),
             propagate: propagation::to_wire(write.propagate),
@@ -279,7 +283,7 @@ impl TryFrom<pb::DeleteKeyRequest> for WriteKeys {
 
     fn try_from(message: pb::DeleteKeyRequest) -> Result<Self, InvalidField> {
         let (key, prefix, any_prefix) = (message.key, None, false);
-        let rest = rest!(message: namespace, force, comment, request_key, propagate);
+        let rest = rest!(message: namespace, force, comment, request_key, propagate, undoable);
         let write = Self::single(
             WireOperation::Delete(wire::Range {
                 key,
@@ -297,7 +301,7 @@ impl TryFrom<pb::DeletePrefixRequest> for WriteKeys {
 
     fn try_from(message: pb::DeletePrefixRequest) -> Result<Self, InvalidField> {
         let (key, prefix, any_prefix) = (String::new(), Some(message.prefix), message.any_prefix);
-        let rest = rest!(message: namespace, comment, request_key, propagate);
+        let rest = rest!(message: namespace, comment, request_key, propagate, undoable);
         Self::single(
             WireOperation::Delete(wire::Range {
                 key,

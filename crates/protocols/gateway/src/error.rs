@@ -168,7 +168,7 @@ fn reason(error: &registry::Error) -> Reason {
         // Another member may still have space.
         Error::AuditUnavailable | Error::UnconfirmedToken | Error::AccessIsOpen { .. } => Reason::NotReady,
         Error::SubscriptionInUse { .. } | Error::OutsideTimeline { .. } => Reason::InvalidArgument,
-        Error::TooManySubscriptions { .. } => Reason::LimitExceeded,
+        Error::TooManySubscriptions { .. } | Error::NotUndoable => Reason::LimitExceeded,
         Error::Internal { .. } => Reason::Internal,
     }
 }

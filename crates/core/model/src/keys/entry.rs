@@ -259,11 +259,13 @@ impl KeyVersion {
         }
     }
 
+    /// The part of [`KeyVersion::size`] that does not depend on the name, the comment and the value.
+    pub const OVERHEAD: usize = 320;
+
     /// The approximate memory of the version in bytes. It decides which versions the history drops, so it must never
     /// change.
     pub fn size(&self) -> usize {
-        const OVERHEAD: usize = 320;
         let texts = self.key().name.as_str().len() + self.stamp().comment.as_str().len();
-        OVERHEAD + texts + self.entry().map_or(0, |entry| entry.value.len())
+        Self::OVERHEAD + texts + self.entry().map_or(0, |entry| entry.value.len())
     }
 }

@@ -31,6 +31,9 @@ pub const STORE_LEN_MAX: u64 = 2 << 30;
 /// Size of all earlier versions, in bytes, above which some are dropped.
 pub const HISTORY_LEN_MAX: u64 = 64 << 20;
 
+/// The same while a rollback takes several steps. Enough to replace all values of a store with the default size.
+pub const EXTENDED_HISTORY_LEN_MAX: u64 = 512 << 20;
+
 /// Default number of earlier versions of a key.
 pub const HISTORY_DEPTH_DEFAULT: u8 = 10;
 

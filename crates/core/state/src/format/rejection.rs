@@ -75,6 +75,7 @@ pub(crate) enum LimitV1 {
     Read,
     ReadWithWrites,
     LargeInstanceLen,
+    ExtendedHistory,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -239,7 +240,8 @@ mirror!(
     DependentLocks,
     Read,
     ReadWithWrites,
-    LargeInstanceLen
+    LargeInstanceLen,
+    ExtendedHistory
 );
 
 // === impl CountedV1 ===

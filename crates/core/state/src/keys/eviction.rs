@@ -7,10 +7,7 @@ use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 use bytes::Bytes;
 use quorate_model::{
     Role, RoleName,
-    keys::{
-        KeyAction, KeyPattern,
-        limits::{DELETIONS_MAX, HISTORY_LEN_MAX},
-    },
+    keys::{KeyAction, KeyPattern},
 };
 
 use super::{
@@ -81,8 +78,11 @@ impl KeyStore {
 impl State {
     /// Drops versions and remembered deletions beyond their limits, and merges gaps.
     pub(crate) fn enforce_history_limits(&mut self) {
+        if self.keys().extension.is_some_and(|it| it.until <= self.log_time()) {
+            self.keys_mut().set_extension(None);
+        }
         let store = self.keys();
-        if store.deletions.len() <= DELETIONS_MAX && store.history_len <= HISTORY_LEN_MAX && !store.has_many_gaps() {
+        if !store.exceeds_history_limits() && !store.has_many_gaps() {
             return;
         }
         let teams = if store.isolates_prefixes {

@@ -6,7 +6,7 @@ use quorate_model::{
     NamespaceName, Revision,
     keys::{
         Deletion, HistoryDepth, Key, KeyEntry, KeyName, KeyPrefix, KeyScope, KeyVersion, PackedEntry, Stamp,
-        limits::{CHANGES_MAX, DELETIONS_MAX, HISTORY_LEN_MAX},
+        limits::{CHANGES_MAX, HISTORY_LEN_MAX},
     },
 };
 
@@ -123,13 +123,14 @@ impl KeyStore {
     /// Writes or deletes a key, at most once for each revision. Returns the change for watchers.
     ///
     /// `stored` is its current entry, and `ceiling` is the [`KeyStore::history_ceiling`] from before the transaction.
+    /// Without one, the key keeps all its versions, even beyond its depth.
     pub(crate) fn write(
         &mut self,
         key: &Key,
         stored: Option<&PackedEntry>,
         entry: Option<Arc<KeyEntry>>,
         stamp: &Stamp,
-        ceiling: u64,
+        ceiling: Option<u64>,
     ) -> KeyVersion {
         let now = stamp.revision;
         let replaced = stored.map(|packed| self.uncount_entry(key, packed));
@@ -188,8 +189,9 @@ impl KeyStore {
     /// Drops the oldest deletions and the oldest versions of the heaviest team, while they exceed their limits. The work
     /// is limited to twice what a transaction can add, and the next transactions continue it.
     pub(super) fn evict(&mut self, teams: &KeyTeams) {
-        let mut deletions = Eviction::new(teams, DELETIONS_MAX);
-        let mut versions = Eviction::new(teams, usize::try_from(HISTORY_LEN_MAX).unwrap_or(usize::MAX));
+        let (len_max, deletions_max) = self.history_limits();
+        let mut deletions = Eviction::new(teams, deletions_max);
+        let mut versions = Eviction::new(teams, usize::try_from(len_max).unwrap_or(usize::MAX));
         let mut dropped = 0;
         while dropped < 2 * CHANGES_MAX
             && let Some((_, until, key)) = deletions.select(&self.deletions_by_age)
@@ -226,14 +228,14 @@ impl KeyStore {
         }
     }
 
-    fn add_to_history(&mut self, key: &Key, version: KeyVersion, now: Revision, ceiling: u64) {
-        let depth = if self.history_len > ceiling {
+    fn add_to_history(&mut self, key: &Key, version: KeyVersion, now: Revision, ceiling: Option<u64>) {
+        let depth = if ceiling.is_some_and(|ceiling| self.history_len > ceiling) {
             HistoryDepth::NONE
         } else {
             self.depth_of(key)
         };
         if depth > HistoryDepth::NONE && !is_held(&version) {
-            self.insert_version(version, now, depth.get().into());
+            self.insert_version(version, now, ceiling.map_or(usize::MAX, |_| depth.get().into()));
         } else {
             self.trim_history(key, depth);
         }

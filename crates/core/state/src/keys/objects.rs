@@ -9,7 +9,7 @@ use quorate_model::{
 };
 
 use super::{
-    Boundaries, Delay, EvictionQueue, Gap, GapKind, Group, KeyStore, Latest, Settings, Usage,
+    Boundaries, Delay, EvictionQueue, Extension, Gap, GapKind, Group, KeyStore, Latest, Settings, Usage,
     boundaries::matching_keys, group::prefix_path,
 };
 use crate::format::{ObjectV1, key_objects, object_hash};
@@ -23,6 +23,7 @@ pub(crate) enum KeyObject {
     Delay(Key, Delay),
     Mark(Key, Revision),
     Gap(GapKind, Bytes, Gap),
+    Extension(Extension),
 }
 
 /// The place of a version among those of its key.
@@ -65,6 +66,7 @@ impl KeyStore {
         let all = settings.into_iter().chain(depths).chain(entries).chain(deletions);
         let all = all.chain(self.lost.into_objects(GapKind::Lost));
         let all = all.chain(self.skipped.into_objects(GapKind::Skipped));
+        let all = all.chain(self.extension.map(KeyObject::Extension));
         all.chain(history).chain(delays).chain(marks).flat_map(key_objects)
     }
 
@@ -78,6 +80,7 @@ impl KeyStore {
             KeyObject::Mark(key, at) if !self.marks.contains_key(&key) && at <= now => {
                 self.set_mark(&key, Some(at));
             }
+            KeyObject::Extension(extension) if self.extension.is_none() => self.set_extension(Some(extension)),
             KeyObject::Gap(kind, path, gap) => {
                 return self.isolates_prefixes && gap.until <= now && self.restore_gap(kind, path, gap);
             }
@@ -94,6 +97,7 @@ impl KeyStore {
             | KeyObject::Depth(..)
             | KeyObject::Delay(..)
             | KeyObject::Mark(..)
+            | KeyObject::Extension(_)
             | KeyObject::Version(..) => {
                 return false;
             }

@@ -1,13 +1,14 @@
-//! What a rollback does with a key.
+//! What a rollback does with a key, and which deletions it can undo.
 
 use std::sync::Arc;
 
 use quorate_model::{
     Revision,
-    keys::{HistoryDepth, Key, KeyEntry, KeyName, KeyScope},
+    keys::{Comment, HistoryDepth, Key, KeyEntry, KeyName, KeyScope, PackedEntry, Stamp, limits::DELETIONS_MAX},
 };
 
 use super::{KeyRejection, KeyStore, PastVersion};
+use crate::State;
 
 /// The flags with which Consul's clients mark the keys of their locks, and those of their semaphores.
 const LOCK_FLAGS: [u64; 2] = [0x2ddc_cbc0_58a5_0c18, 0xe0f6_9a2b_aa41_4de0];
@@ -47,6 +48,33 @@ pub struct RollbackPreview {
 
 pub(super) fn has_lock_flags(entry: &KeyEntry) -> bool {
     LOCK_FLAGS.contains(&entry.flags)
+}
+
+impl State {
+    /// Whether a rollback could restore the keys of these scopes, apart from held ones, if the next entry deleted them.
+    /// It deletes them in this copy of the state, which takes as long as the real deletion.
+    pub fn can_undo_deletion(mut self, scopes: &[KeyScope]) -> bool {
+        let entries = scopes.iter().flat_map(|scope| self.keys().list(scope, None));
+        let entries: Vec<PackedEntry> = entries.take(DELETIONS_MAX + 1).cloned().collect();
+        if entries.len() > DELETIONS_MAX {
+            return false;
+        }
+        let free = entries.iter().filter(|entry| entry.holder().is_none());
+        let keys: Vec<Key> = free.map(PackedEntry::key).collect();
+        let before = self.revision();
+        let next = Revision::new(before.get().saturating_add(1));
+        let stamp = Stamp::new(next, None, None, Comment::default());
+        let ceiling = self.keys().history_ceiling();
+        for key in &keys {
+            self.write_key(key, None, &stamp, Some(ceiling));
+        }
+        // An extension ends, and later writes finish the eviction that one entry leaves.
+        self.keys_mut().set_extension(None);
+        while self.keys().exceeds_history_limits() {
+            self.enforce_history_limits();
+        }
+        keys.iter().all(|key| matches!(self.keys().get_at(key, before), PastVersion::Known(Some(_))))
+    }
 }
 
 impl KeyStore {

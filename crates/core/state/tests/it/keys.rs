@@ -10,6 +10,7 @@ mod limits;
 mod locks;
 mod naive;
 pub(crate) mod properties;
+mod steps;
 mod tokens;
 mod transactions;
 mod undo;

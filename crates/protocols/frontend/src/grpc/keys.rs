@@ -167,6 +167,11 @@ pub(super) async fn write<M: TryInto<WriteKeys, Error = InvalidField>>(request: 
 }
 
 async fn execute(call: &Call, write: WriteKeys) -> Written {
+    if write.undoable {
+        let check = call.registry().require_undo(&write.transaction, call.time_left()).await;
+        let check = check.map_err(status)?;
+        call.worker().await?.run(check).await?.map_err(status)?;
+    }
     let time_left = call.time_left();
     let wait = PropagationWait::new(call, write.propagate);
     let scope = write.propagate.map(|_| WrittenScope::from(&write.transaction));

@@ -118,6 +118,9 @@ export function rollBack(current, version) {
 
 /** @param {KeyEntry} entry */
 export function deleteKey({ key, revision }) {
+  /** @param {string} comment @param {boolean} undoable */
+  const remove = (comment, undoable) =>
+    unlessNewer(write("DELETE", "keys/_", { namespace: namespace(), key, ifRevision: revision, comment, undoable }));
   return ask({
     title: `Delete ${key}?`,
     content: () => [
@@ -127,8 +130,9 @@ export function deleteKey({ key, revision }) {
     confirm: "Delete",
     isDangerous: true,
     done: "The key is deleted.",
-    submit: ({ comment }) =>
-      unlessNewer(write("DELETE", "keys/_", { namespace: namespace(), key, ifRevision: revision, comment })),
+    submit: ({ comment }) => remove(comment, true),
+    remedy: ({ reason }, { comment }) =>
+      reason === "LIMIT_EXCEEDED" && { label: "Delete permanently", run: () => remove(comment, false) },
   });
 }
 

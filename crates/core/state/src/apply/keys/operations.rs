@@ -39,6 +39,8 @@ struct Planner<'a> {
     state: &'a State,
     transaction: &'a TransactionParts,
     may_stop_early: bool,
+    /// Whether all steps of a rollback are planned, so that none is applied unless all can be.
+    plans_all_steps: bool,
     /// The held keys for which the transaction has given the token.
     owned: BTreeSet<&'a KeyName>,
     examined: usize,
@@ -48,10 +50,13 @@ struct Planner<'a> {
 
 /// Returns the changes of a transaction.
 pub(super) fn plan(state: &State, write: &KeyWrite, stamp: Stamp) -> Result<Plan, Rejection> {
+    let may_stop_early = write.step.is_some() && write.transaction.operations.len() == 1;
+    let has_level = state.feature_level() >= FeatureLevel::COMPLETE_ROLLBACKS;
     let mut planner = Planner {
         state,
         transaction: &write.transaction,
-        may_stop_early: write.step.is_some() && write.transaction.operations.len() == 1,
+        may_stop_early,
+        plans_all_steps: may_stop_early && has_level && write.transaction.rolls_prefix_back(),
         owned: BTreeSet::new(),
         examined: 0,
         purged: 0,
@@ -62,11 +67,14 @@ pub(super) fn plan(state: &State, write: &KeyWrite, stamp: Stamp) -> Result<Plan
         planner.add(operation)?;
     }
     planner.check_capacity()?;
+    if planner.plans_all_steps {
+        planner.plan.reduce_to_step(state)?;
+    }
     Ok(planner.plan)
 }
 
 impl State {
-    /// The changes that a rollback would make from the next entry on, or the rejection of its first step.
+    /// The changes that a rollback would make from the next entry on, or its rejection.
     pub fn preview_rollback(&self, scope: &KeyScope, to: Revision) -> Result<RollbackPreview, Rejection> {
         let range = scope.range.clone();
         let write = KeyWrite {
@@ -249,7 +257,7 @@ impl Planner<'_> {
 
     /// Whether the next change belongs to another step. Without steps, it is rejected.
     fn must_stop(&mut self) -> Result<bool, Rejection> {
-        let is_full = self.plan.writes.len() >= CHANGES_MAX;
+        let is_full = self.plan.writes.len() >= CHANGES_MAX && !self.plans_all_steps;
         if is_full {
             self.stop_early()?;
         }

@@ -7,7 +7,7 @@ use std::{
 
 use quorate_model::{
     LeaseId,
-    keys::{HistoryDepth, Key, KeyEntry, KeyHolder, KeyScope, PackedEntry, Stamp, Value, limits::KEYS_MAX},
+    keys::{HistoryDepth, Key, KeyEntry, KeyHolder, KeyScope, KeyVersion, PackedEntry, Stamp, Value, limits::{CHANGES_MAX, EXTENDED_HISTORY_LEN_MAX, KEYS_MAX}},
 };
 
 use crate::{Event, KeyRejection, LeaseRecord, Limit, Rejection, State, StrictLease, TransactionOutcome, keys::Delay};
@@ -30,6 +30,8 @@ pub(super) struct Plan {
     /// Each with the most versions to erase.
     pub(super) purges: Vec<(KeyScope, usize)>,
     pub(super) depths: BTreeMap<KeyScope, Option<HistoryDepth>>,
+    /// Whether this is a step of a rollback, and later steps need the history as it is.
+    preserves_history: bool,
     pub(super) outcome: TransactionOutcome,
 }
 
@@ -43,6 +45,7 @@ impl Plan {
             ended: BTreeSet::new(),
             purges: Vec::new(),
             depths: BTreeMap::new(),
+            preserves_history: false,
             outcome: TransactionOutcome::default(),
         }
     }
@@ -154,6 +157,36 @@ impl Plan {
         Ok(())
     }
 
+    /// Reduces a rollback that fits the store as a whole to its next step. Changes that free space come first, so that
+    /// each step fits too.
+    pub(super) fn reduce_to_step(&mut self, state: &State) -> Result<(), Rejection> {
+        if self.writes.len() <= CHANGES_MAX {
+            return Ok(());
+        }
+        let store = state.keys();
+        let mut history_len = store.counts().history_bytes;
+        let mut shrinking = Vec::new();
+        let mut growing = Vec::new();
+        for (key, new) in std::mem::take(&mut self.writes) {
+            let old_len = store.get(&key).map(PackedEntry::size);
+            history_len += (KeyVersion::OVERHEAD + old_len.unwrap_or(key.name.as_str().len())) as u64;
+            if new.as_ref().map(|entry| entry.size()) <= old_len {
+                shrinking.push((key, new));
+            } else {
+                growing.push((key, new));
+            }
+        }
+        if history_len > EXTENDED_HISTORY_LEN_MAX {
+            return Err(Limit::ExtendedHistory.into());
+        }
+        self.writes = shrinking.into_iter().chain(growing).take(CHANGES_MAX).collect();
+        let deleted = self.writes.values().filter(|entry| entry.is_none()).count();
+        self.outcome.deleted = u32::try_from(deleted).ok();
+        self.outcome.has_more = true;
+        self.preserves_history = true;
+        Ok(())
+    }
+
     /// Makes the changes, and adds an event for each changed key.
     pub(super) fn commit(self, state: &mut State, events: &mut Vec<Event>) -> TransactionOutcome {
         let mut outcome = self.outcome;
@@ -165,7 +198,7 @@ impl Plan {
             changed += usize::from(state.keys().depth_rule(&scope) != depth);
             state.keys_mut().set_depth(&scope, depth);
         }
-        let ceiling = state.keys().history_ceiling();
+        let ceiling = (!self.preserves_history).then(|| state.keys().history_ceiling());
         for (key, entry) in self.writes {
             events.push(state.write_key(&key, entry, &self.stamp, ceiling));
         }
@@ -188,6 +221,10 @@ impl Plan {
             for (key, revision) in purged {
                 store.remove_version(&key, revision);
             }
+        }
+        if self.preserves_history {
+            let now = state.log_time();
+            state.keys_mut().extend_history(now);
         }
         state.enforce_history_limits();
         outcome.changed = u32::try_from(changed).unwrap_or(u32::MAX);

@@ -18,7 +18,7 @@ use crate::{
         ObjectV1, SenderV1,
         value::{Text, text},
     },
-    keys::{Delay, Gap, GapKind, KeyObject, Place, Settings},
+    keys::{Delay, Extension, Gap, GapKind, KeyObject, Place, Settings},
 };
 
 /// The length of the pieces of a long value. A piece fits into a chunk of a snapshot.
@@ -64,6 +64,8 @@ pub(crate) enum KeyObjectV1 {
     },
     /// The namespace, the name, the end in milliseconds, the lease and the token.
     DelayOfToken(Text, Text, u64, Option<u64>, u64),
+    /// From feature level 5 on.
+    Extension { len_max: u64, until_ms: u64 },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -194,6 +196,10 @@ impl From<KeyObject> for KeyObjectV1 {
                 since: gap.since.get(),
                 until: gap.until.get(),
             },
+            KeyObject::Extension(extension) => Self::Extension {
+                len_max: extension.len_max,
+                until_ms: extension.until.as_ms(),
+            },
             KeyObject::Mark(key, revision) => Self::Mark {
                 namespace: key.namespace.into(),
                 name: key.name.into(),
@@ -237,6 +243,10 @@ impl TryFrom<KeyObjectV1> for KeyObject {
                 change_floor: Revision::new(change_floor),
                 sessions_changed_at: Revision::new(sessions_changed_at),
                 len_when_limited,
+            }),
+            KeyObjectV1::Extension { len_max, until_ms } => Self::Extension(Extension {
+                len_max,
+                until: LogTime::from_ms(until_ms),
             }),
             KeyObjectV1::Depth {
                 namespace,

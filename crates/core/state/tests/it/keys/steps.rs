@@ -1,0 +1,107 @@
+//! Rollbacks in steps, and deletions that the history cannot keep.
+
+use quorate_model::{
+    FeatureLevel, NamespaceName, Revision,
+    keys::{
+        KeyScope, Value,
+        limits::{CHANGES_MAX, HISTORY_LEN_MAX, VALUE_LEN_MAX},
+    },
+};
+use quorate_state::{KeyRejection, KeyWrite, Rejection, TransactionOutcome};
+
+use super::{Store, command, depth, key_write, name, prefix, set_store_size, transacted, transaction, value};
+
+const COUNT: usize = CHANGES_MAX + 100;
+
+fn scope(text: &str) -> KeyScope {
+    KeyScope::new(NamespaceName::default(), prefix(text))
+}
+
+/// Writes `count` keys with values of `len` bytes.
+fn write_all(store: &mut Store, start: &str, count: usize, len: usize) -> Revision {
+    let value = Value::new(vec![b'x'; len]).unwrap();
+    let names: Vec<_> = (0..count).map(|number| name(&format!("{start}{number:06}"))).collect();
+    for names in names.chunks((VALUE_LEN_MAX / len).min(1_000)) {
+        store.run(names.iter().fold(transaction(), |all, it| all.put(it.clone(), value.clone())));
+    }
+    store.state.revision()
+}
+
+/// The first step of a rollback, as a repetition of the command sends it too.
+fn first_step(store: &mut Store, start: &str, to: Revision) -> Result<TransactionOutcome, Rejection> {
+    let write = KeyWrite {
+        step: Some(0),
+        ..key_write(transaction().rollback(prefix(start), to))
+    };
+    transacted(store.apply(&command(write)))
+}
+
+#[test]
+fn interrupted_rollback_keeps_its_versions_beyond_the_depth_and_the_size_of_the_history() {
+    let mut store = Store::at_level(FeatureLevel::COMPLETE_ROLLBACKS);
+    store.run(transaction().set_history_depth(prefix("a/"), Some(depth(1))));
+    let good = write_all(&mut store, "a/", COUNT, 1);
+    write_all(&mut store, "a/", COUNT, 2);
+    write_all(&mut store, "a/0-", 130, VALUE_LEN_MAX);
+    let first = first_step(&mut store, "a/", good).unwrap();
+    assert_eq!((first.changed as usize, first.deleted, first.has_more), (CHANGES_MAX, Some(130), true));
+    assert!(store.state.keys().counts().history_bytes > HISTORY_LEN_MAX);
+
+    for text in ["1", "2"] {
+        store.put("other", text);
+    }
+    store.verify();
+    let rest = first_step(&mut store, "a/", good).unwrap();
+    assert_eq!((rest.changed, rest.has_more), (230, false));
+    let all = scope("a/");
+    let lens: Vec<usize> = store.state.keys().list(&all, None).map(|it| it.value().len()).collect();
+    assert_eq!(lens, [1; COUNT]);
+
+    store.now_ms += 3_600_000;
+    store.put("other", "3");
+    assert!(store.state.keys().counts().history_bytes <= HISTORY_LEN_MAX);
+    assert_eq!(store.state.hash(), store.state.recomputed_hash());
+}
+
+#[test]
+fn rollback_in_steps_is_refused_unless_its_result_fits_the_store() {
+    const MIB: u64 = 1 << 20;
+    let mut store = Store::at_level(FeatureLevel::COMPLETE_ROLLBACKS);
+    // The first step alone would fit.
+    write_all(&mut store, "a/", COUNT, 1);
+    let good = write_all(&mut store, "a/large/", 2, VALUE_LEN_MAX);
+    for step in 0..2 {
+        store.step(&transaction().delete(prefix("a/")), step);
+    }
+    store.apply(&set_store_size(MIB));
+    let full = Rejection::from(KeyRejection::Full(MIB));
+    assert_eq!(store.state.preview_rollback(&scope("a/"), good), Err(full.clone()));
+    assert_eq!(first_step(&mut store, "a/", good), Err(full));
+    assert_eq!(store.state.keys().counts().keys, 0);
+
+    // The result fits only without these keys, whose names come last.
+    write_all(&mut store, "a/newer/", 1, VALUE_LEN_MAX);
+    store.apply(&set_store_size(MIB + MIB / 4));
+    assert_eq!(first_step(&mut store, "a/", good).unwrap().deleted, Some(1));
+    assert!(!first_step(&mut store, "a/", good).unwrap().has_more);
+    assert_eq!(store.state.keys().counts().keys, COUNT + 2);
+}
+
+#[test]
+fn deletion_can_be_undone_only_if_its_share_of_the_history_keeps_all_values() {
+    let mut store = Store::at_level(FeatureLevel::UNDO);
+    let can_undo = |store: &Store, start| store.state.clone().can_undo_deletion(&[scope(start)]);
+    write_all(&mut store, "a/", 100, VALUE_LEN_MAX);
+    write_all(&mut store, "b/", 40, VALUE_LEN_MAX);
+    assert!(can_undo(&store, "a/"));
+    assert!(!can_undo(&store, ""));
+    store.run(transaction().delete(prefix("b/")));
+    assert!(!can_undo(&store, "a/"), "50 MiB beside 20 MiB");
+    assert!(can_undo(&store, "a/00000"));
+
+    let lease = store.lease(0);
+    store.lock("vault/lock", lease);
+    assert!(can_undo(&store, "vault/"), "a lock has no value to lose");
+    store.run(transaction().put(name("vault/keyring"), value("secret")));
+    assert!(!can_undo(&store, "vault/"));
+}
