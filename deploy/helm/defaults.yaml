@@ -50,7 +50,7 @@ xds:
     clusterIP: ""
     annotations: {}
 backup:
-  enabled: false
+  enabled: true
   every: 6h
   keep: 28
   tokenSecret: ""

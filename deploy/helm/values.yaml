@@ -98,9 +98,9 @@ xds:
     clusterIP: ""
     annotations: {}
 
-# A pod that saves snapshots to a volume of its own.
+# A pod that saves snapshots to a volume of its own. A release with `sync.only` has none.
 backup:
-  enabled: false
+  enabled: true
   every: 6h
   keep: 28
   tokenSecret: ""

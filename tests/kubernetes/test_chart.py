@@ -92,7 +92,7 @@ WRONG_VALUES = {
     "settings.tls_names=a": "tls_names",
     "prometheusRule.enabled=true": "serviceMonitor.enabled",
     "prometheusRule.enabled=true,serviceMonitor.enabled=true,prometheusRule.without={Typo}": "Typo",
-    "restore.snapshot=newest": "backup.enabled",
+    "restore.snapshot=newest,backup.enabled=false": "backup.enabled",
     "restore.snapshot=../a,backup.enabled=true": "restore/snapshot",
     "sync.enabled=true,sync.import={a}": "sync.clusterName",
     "sync.enabled=true,sync.clusterName=east": "sync.import",
@@ -235,7 +235,7 @@ class Chart(release.Namespace):
             self.assertEqual(self.render(f"quorate deploy/helm --set {value}", "NetworkPolicy"), [])
 
     def test_no_secret_is_rendered_and_deployments_get_only_their_own_credentials(self):
-        chart = f"quorate deploy/helm --set '{SYNC},{MIRROR},backup.enabled=true'"
+        chart = f"quorate deploy/helm --set '{SYNC},{MIRROR}'"
         self.assertEqual(self.render(chart, "Secret"), [])
         pods = [found["spec"]["template"]["spec"] for found in self.render(chart, "Deployment")]
         sources = [volume["secret"] for pod in pods for volume in pod["volumes"] if "secret" in volume]

@@ -1,10 +1,6 @@
 //! Command-line arguments, parsed into model types. Invalid values are rejected before a request is sent.
 
-use std::{
-    collections::BTreeSet,
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
@@ -446,16 +442,16 @@ impl GlobalArgs {
         Ok(())
     }
 
-    /// Connects to the cluster of the member with this configuration if it has the secret, and no option has a token or TLS.
-    pub(crate) fn default_to_member(&mut self, config: &Path) -> Result<(), Failure> {
+    /// Connects to the cluster of a member on this host, unless an option has a token or TLS.
+    pub(crate) fn default_to_member(&mut self, member: &LocalAccess) -> Result<(), Failure> {
         if self.connection.has_options()? {
             return Ok(());
         }
-        if let Some(access) = LocalAccess::read(config).map_err(|error| Failure::Usage(error.to_string()))? {
-            self.connection.use_secret(&access.secret_file);
-            if self.endpoints_origin == EndpointsOrigin::Default {
-                self.endpoints = vec![access.endpoints.into_iter().map(MemberUrl::from).collect()];
-            }
+        if let Some(file) = &member.secret_file {
+            self.connection.use_secret(file);
+        }
+        if self.endpoints_origin == EndpointsOrigin::Default {
+            self.endpoints = vec![member.endpoints.iter().cloned().map(MemberUrl::from).collect()];
         }
         Ok(())
     }

@@ -77,6 +77,11 @@ pub fn verify_snapshot(path: &Path) -> Result<Option<SnapshotSummary>, BackupErr
     }
 }
 
+/// The cluster of the snapshot file at `path`, which is not verified. None if it cannot be read. Blocks.
+pub fn snapshot_cluster(path: &Path) -> Option<ClusterId> {
+    SavedState::cluster_id(path)
+}
+
 /// Verifies only the checksums of the snapshot file at `path`, which needs little memory. Blocks.
 pub fn verify_snapshot_checksums(path: &Path) -> Result<(), BackupError> {
     Ok(SavedSnapshot::open(path)?.verify()?)

@@ -24,8 +24,8 @@ mod usage;
 mod write_through;
 
 pub use backup::{
-    BackupError, RestoredAddresses, inspect_snapshot, restore_snapshot, stopped_snapshot, verify_snapshot,
-    verify_snapshot_checksums,
+    BackupError, RestoredAddresses, inspect_snapshot, restore_snapshot, snapshot_cluster, stopped_snapshot,
+    verify_snapshot, verify_snapshot_checksums,
 };
 pub use clock::SystemClock;
 pub use config::{

@@ -6,6 +6,7 @@ is not defined.
 {{- $defaults := .Files.Get "defaults.yaml" | fromYaml -}}
 {{- $_ := required "the chart lacks defaults.yaml" $defaults.replicas -}}
 {{- include "quorate.fill" (list .Values $defaults) -}}
+{{- if .Values.sync.only }}{{ $_ := set .Values.backup "enabled" false }}{{ end -}}
 {{- end }}
 
 {{/* Takes a section and its defaults. In the sections that go to Kubernetes as they are, null removes a default. */}}

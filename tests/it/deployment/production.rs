@@ -123,9 +123,13 @@ impl Site {
         }
     }
 
-    /// Waits for the first scheduled snapshot, and runs the restore drill with it in a shell that has the secret.
+    /// Waits for a scheduled snapshot of the current state, and runs the restore drill in a shell that has the secret.
     async fn drill(&mut self) {
         let node = self.host("node-1");
+        // Fails unless the schedule runs. Without its snapshots, the next one is due at once.
+        node.run("sudo systemctl stop quorate-backup").await;
+        node.run("sudo find /var/lib/quorate-backup -type f -delete").await;
+        node.run("sudo systemctl start quorate-backup").await;
         eventually(READY_WITHIN, "a snapshot is saved", async || {
             node.attempt("sudo ls /var/lib/quorate-backup | grep snapshot").await
         })
@@ -185,7 +189,6 @@ async fn page_leads_from_the_package_to_a_secure_cluster_a_replaced_member_and_a
     }
     assert!(records.iter().any(Result::is_ok), "{records:?}");
 
-    site.follow("Schedule backups", &NODES).await;
     site.drill().await;
     for node in NODES {
         site.follow("Restart a node", &[node]).await;

@@ -15,6 +15,9 @@ use crate::architecture::tree;
 /// The directory of the snapshots in the manual.
 const DOCUMENTED_DIRECTORY: &str = "/var/lib/quorate-backup";
 
+/// Includes the retry after a name that exists already.
+const SAVED_WITHIN: Duration = Duration::from_secs(90);
+
 /// The names of the snapshots in a directory, oldest first.
 fn snapshots(directory: &Path) -> Vec<String> {
     let entries = fs::read_dir(directory).unwrap();
@@ -70,6 +73,72 @@ async fn newest_scheduled_snapshots_are_kept_and_pass_the_restore_drill() {
     restoring.assert_stderr_line(&["restoring", &kept[2]]);
     fs::remove_file(directory.join("other.snapshot")).unwrap();
     restore_drill(&directory);
+}
+
+#[tokio::test]
+async fn new_cluster_displaces_no_last_backup_of_another_and_is_not_restored_by_default() {
+    let (lost, empty) = tokio::join!(Cluster::start(1), Cluster::start(1));
+    lost.run_ok(&["key", "put", "shop/db/host", "db-1"]).await;
+    assert!(lost.run_ok(&["status"]).await.contains("no backup recorded"));
+    let directory = empty.files().join("backups");
+    fs::create_dir(&directory).unwrap();
+    let old = [1, 2].map(|day| format!("quorate-2020010{day}T000000Z.snapshot"));
+    for name in &old {
+        lost.run_ok(&["snapshot", "save", directory.join(name).to_str().unwrap()])
+            .await;
+    }
+    assert!(lost.run_ok(&["status"]).await.contains("last backup "));
+
+    let mut process = schedule(&empty, &directory, &[]);
+    eventually(READY_WITHIN, "three snapshots were saved", async || {
+        ensure(process.log().matches(": revision ").count() >= 3, process.log())
+    })
+    .await;
+    process.signal(Signal::TERM);
+    assert!(process.wait_for_exit(READY_WITHIN).await.success());
+    assert_eq!(snapshots(&directory)[0], old[1]);
+
+    let restored = empty.files().join("restored");
+    let [from, to] = [&directory, &restored].map(|path| path.to_str().unwrap());
+    let refused = run(["snapshot", "restore", from, "--data-dir", to])
+        .await
+        .exited_with(1);
+    refused.assert_stderr_line(&[&old[1], "1 key"]);
+    refused.assert_stderr_line(&[".snapshot", "0 keys"]);
+    assert!(!restored.exists());
+
+    // The recent snapshots of the other cluster delay none of this one.
+    let endpoints = format!("--endpoints={}", lost.addresses(1).client);
+    let arguments = ["snapshot", "save", "--every=6h", "--keep=2", &endpoints, from];
+    let process = Process::start_with(lost.files(), "schedule", arguments, &[]);
+    eventually(SAVED_WITHIN, "a snapshot is saved", async || {
+        ensure(process.log().contains(": revision "), process.log())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn schedule_leaves_space_for_its_member() {
+    let place = Cluster::empty();
+    let config = place.files().join("member.toml");
+    fs::write(&config, "data_dir = 'data'\nmin_free_disk_bytes = '1000TB'").unwrap();
+    let [config, directory] = [&config, place.files()].map(|path| path.to_str().unwrap());
+    let endpoints = format!("--endpoints={}", place.addresses(1).client);
+    let arguments = [
+        "snapshot",
+        "save",
+        "--every=1h",
+        "--keep=2",
+        &endpoints,
+        "--config",
+        config,
+        directory,
+    ];
+    let process = Process::start_with(place.files(), "schedule", arguments, &[]);
+    eventually(READY_WITHIN, "the snapshot is refused", async || {
+        ensure(process.log().contains("free for the member"), process.log())
+    })
+    .await;
 }
 
 /// The restore drill of the manual.

@@ -47,6 +47,7 @@ pub(crate) struct SaveArgs {
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
     /// Without a token or options for TLS, use the addresses and the secret of the member with this configuration.
+    /// A schedule on its disk also leaves twice its `min_free_disk_bytes` free.
     #[arg(long, value_name = "FILE", conflicts_with = "data_dir")]
     pub(crate) config: Option<PathBuf>,
     /// Keep running, and save a snapshot to the directory FILE at this interval, such as `6h`.

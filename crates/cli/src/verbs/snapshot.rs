@@ -1,13 +1,19 @@
 //! Snapshot commands: save the state of a cluster or of a stopped member, inspect a file, restore a cluster.
 
+mod directory;
 mod schedule;
 mod target;
 
-use std::{fs::Permissions, os::unix::fs::PermissionsExt as _, path::Path, process::ExitCode};
+use std::{
+    fs::Permissions,
+    os::unix::fs::{MetadataExt as _, PermissionsExt as _},
+    path::Path,
+    process::ExitCode,
+};
 
-use quorate_client::ClusterResponse;
+use quorate_client::{ClusterResponse, Reason};
 use quorate_server::{
-    BackupError, RestoredAddresses, inspect_snapshot, restore_snapshot, stopped_snapshot, verify_snapshot,
+    BackupError, LocalAccess, RestoredAddresses, inspect_snapshot, restore_snapshot, stopped_snapshot, verify_snapshot,
 };
 use tokio::task::spawn_blocking;
 
@@ -22,16 +28,24 @@ use target::{Saved, Target};
 
 pub(super) fn run(mut global: GlobalArgs, args: &SnapshotArgs) -> Result<ExitCode, Failure> {
     let output = global.output;
+    let mut floor = 0;
     if let SnapshotVerb::Save(SaveArgs {
-        config: Some(config), ..
+        config: Some(config),
+        file,
+        ..
     }) = &args.verb
     {
-        global.default_to_member(config)?;
+        let member = LocalAccess::read(config).map_err(|error| Failure::Usage(error.to_string()))?;
+        global.default_to_member(&member)?;
+        if member.data_dir.is_some_and(|data| !is_on_other_disk(&data, file)) {
+            floor = member.min_free_disk_bytes;
+        }
     }
     match &args.verb {
         SnapshotVerb::Save(args) => match args.schedule() {
             Some((every, keep)) => {
-                run_on_this_thread(schedule::run(global, &args.file, Schedule { every, keep }))?;
+                let reserve = floor.saturating_mul(2);
+                run_on_this_thread(schedule::run(global, &args.file, Schedule { every, keep, reserve }))?;
                 Ok(ExitCode::SUCCESS)
             }
             None => save(global, args),
@@ -39,6 +53,11 @@ pub(super) fn run(mut global: GlobalArgs, args: &SnapshotArgs) -> Result<ExitCod
         SnapshotVerb::Inspect(args) => inspect(&args.file, output),
         SnapshotVerb::Restore(args) => restore(args, output),
     }
+}
+
+fn is_on_other_disk(one: &Path, other: &Path) -> bool {
+    let devices = [one, other].map(|path| path.metadata().map(|file| file.dev()));
+    matches!(devices, [Ok(one), Ok(other)] if one != other)
 }
 
 /// Verifies a snapshot file, and prints a summary of its contents.
@@ -54,7 +73,7 @@ fn restore(args: &RestoreArgs, output: OutputFormat) -> Result<ExitCode, Failure
         peer: args.advertise_peer.clone(),
     };
     let file = if args.file.is_dir() {
-        let newest = schedule::newest(&args.file)?;
+        let newest = directory::newest(&args.file)?;
         output::print_message(format_args!("restoring {}", newest.display()));
         newest
     } else {
@@ -101,7 +120,16 @@ async fn save_cluster(context: &Context, target: Target) -> Result<Saved, Failur
     while let Some(piece) = pieces.next_piece().await.map_err(failed)? {
         sink.write(&piece).await?;
     }
-    sink.finish(verify_snapshot).await
+    let saved = sink.finish(verify_snapshot).await?;
+    // A cluster below feature level 5 records no backups.
+    if let Err(error) = context.client.record_backup().await
+        && !matches!(error.reason(), Some(Reason::UpgradePending | Reason::Unimplemented))
+    {
+        output::print_message(format_args!(
+            "warning: the snapshot is saved, but `status` may not show it: {error}"
+        ));
+    }
+    Ok(saved)
 }
 
 async fn save_stopped(directory: &Path, target: Target) -> Result<Saved, Failure> {

@@ -34,7 +34,7 @@ pub struct Limits {
 /// The disk space that a node keeps free.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DiskReserve {
-    /// The cluster rejects writes that add data while less than this is free, in bytes. 0 disables the check.
+    /// The node is short of space while less than this is free, in bytes. 0 disables the check.
     pub floor_bytes: u64,
     /// The size of the ballast file, which is deleted when the disk is full. 0 for none.
     pub ballast_bytes: u64,

@@ -27,33 +27,39 @@ pub(crate) struct SecretConfig {
 /// How a command on the host of a member reaches its cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LocalAccess {
-    /// The file with the cluster secret.
-    pub secret_file: PathBuf,
+    /// The file with the cluster secret, if the member has one.
+    pub secret_file: Option<PathBuf>,
     /// The client address of the member, and the same port at the hosts in `peers` and `join`.
     pub endpoints: Vec<MemberAddress>,
+    /// The data directory, unless the data is in memory.
+    pub data_dir: Option<PathBuf>,
+    /// The space that the member needs on its disk.
+    pub min_free_disk_bytes: u64,
 }
 
 // === impl LocalAccess ===
 
 impl LocalAccess {
-    /// Reads the configuration of a member, which need not be valid otherwise. None if it has no secret.
-    pub fn read(file: &Path) -> Result<Option<Self>, ConfigError> {
+    /// Reads the configuration of a member, which need not be valid otherwise.
+    pub fn read(file: &Path) -> Result<Self, ConfigError> {
         let layers = Layers::read(
             Some(&expand_home(file)),
             &Environment::default(),
             &ConfigOverrides::default(),
         )?;
         let settings = layers.settings()?;
-        let Some(secret_file) = settings.secret_file.as_ref().map(PathBuf::from) else {
-            return Ok(None);
-        };
         let own = ListenerConfigs::parse(&settings, &layers)?.client().advertise().clone();
         let others = settings.peers.iter().chain(&settings.join);
         let others = others.filter_map(|text| MemberAddress::peer_from_input(text).ok());
         let others = others.filter(|peer| peer.host() != own.host());
         let mut endpoints = vec![own.clone()];
         endpoints.extend(others.map(|peer| MemberAddress::new(peer.host().clone(), own.port())));
-        Ok(Some(Self { secret_file, endpoints }))
+        Ok(Self {
+            secret_file: settings.secret_file.as_ref().map(PathBuf::from),
+            endpoints,
+            data_dir: settings.data_dir.as_ref().map(PathBuf::from),
+            min_free_disk_bytes: settings.min_free_disk_bytes,
+        })
     }
 }
 

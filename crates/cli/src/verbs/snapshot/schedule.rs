@@ -1,31 +1,24 @@
-//! Scheduled snapshots: a directory with one file for each, of which the newest are kept.
+//! Saves snapshots on a schedule.
 
-use std::{
-    fs, io,
-    path::{Path, PathBuf},
-    time::{Duration, SystemTime},
-};
+use std::{path::Path, time::Duration};
 
 use jiff::Timestamp;
-use quorate_server::verify_snapshot_checksums;
+use quorate_model::ClusterId;
+use quorate_server::snapshot_cluster;
 use tokio::time::sleep;
 
 use super::{
+    directory::{Room, name, now, past_snapshots, prune, remove_abandoned, room, snapshots, unusable},
     print_saved, save_cluster,
-    target::{DRAFT_PREFIX, Target},
+    target::Target,
 };
 use crate::{
     args::{GlobalArgs, OutputFormat},
     failure::Failure,
-    output,
+    output::{self, count_text},
     signals::Signals,
     verbs::Context,
 };
-
-/// The names of the snapshots are `quorate-20261224T060000Z.snapshot`, with the time in UTC.
-const NAME_PREFIX: &str = "quorate-";
-const NAME_SUFFIX: &str = ".snapshot";
-const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 
 /// How often the clock is read, so that the schedule is kept when the machine was suspended or its clock was set.
 const CLOCK_INTERVAL: Duration = Duration::from_secs(60);
@@ -33,19 +26,39 @@ const CLOCK_INTERVAL: Duration = Duration::from_secs(60);
 /// The delay after a failed attempt, unless the next snapshot is due earlier.
 const RETRY_DELAY: Duration = Duration::from_secs(60);
 
-/// An unfinished file that was not written for this long belongs to a command that was killed.
-const ABANDONED_AFTER: Duration = Duration::from_secs(3_600);
+/// The space of a member can grow by so many snapshots: for its next one, and for the log between two.
+const MEMBER_GROWTH: u64 = 5;
 
 /// When to save snapshots, and how many to keep.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Schedule {
     pub(super) every: Duration,
     pub(super) keep: usize,
+    /// The bytes that stay free for a member, whose data is on the same disk.
+    pub(super) reserve: u64,
+}
+
+impl Schedule {
+    /// The number of snapshots to keep after the next one; none if even that would take the reserve of the member.
+    fn keep_in(self, room: Room) -> Option<usize> {
+        if self.reserve == 0 {
+            return Some(self.keep);
+        }
+        let spare = room
+            .free_bytes
+            .checked_sub(self.reserve.saturating_add(room.snapshot_bytes))?;
+        let may_grow = spare >= MEMBER_GROWTH * room.snapshot_bytes;
+        Some(if may_grow {
+            self.keep
+        } else {
+            self.keep.min(room.snapshots)
+        })
+    }
 }
 
 /// Saves snapshots of the cluster to `directory` until the command is stopped by a signal.
 ///
-/// After a restart, the next snapshot is due when the interval since the newest one has passed.
+/// The next snapshot is due when the interval since the newest one of the same cluster has passed.
 pub(super) async fn run(global: GlobalArgs, directory: &Path, schedule: Schedule) -> Result<(), Failure> {
     let mut signals = Signals::install()?;
     remove_abandoned(directory).map_err(|error| unusable(directory, &error))?;
@@ -63,16 +76,21 @@ pub(super) async fn run(global: GlobalArgs, directory: &Path, schedule: Schedule
         output::print_message(format_args!("found {}{note}", path.display()));
     }
     loop {
-        let newest = past_snapshots(directory)
-            .map_err(|error| unusable(directory, &error))?
-            .pop();
-        let wait = newest.map_or(Duration::ZERO, |(saved, _)| until_due(saved, now(), schedule.every));
+        let found = past_snapshots(directory).map_err(|error| unusable(directory, &error))?;
         let attempt = async {
+            let cluster = cluster_id(&global).await;
+            let is_foreign = |path| {
+                cluster
+                    .zip(snapshot_cluster(path))
+                    .is_some_and(|(own, other)| own != other)
+            };
+            let newest = found.iter().rfind(|(_, path)| !is_foreign(path));
+            let wait = newest.map_or(Duration::ZERO, |(saved, _)| until_due(*saved, now(), schedule.every));
             if !wait.is_zero() {
                 return sleep(wait.min(CLOCK_INTERVAL)).await;
             }
-            let saved = save(&global, directory).await;
-            clean_up(directory, schedule.keep);
+            let saved = save(&global, directory, schedule).await;
+            clean_up(directory, *saved.as_ref().unwrap_or(&schedule.keep));
             // Every failure is retried: a token or a CA file can be missing while an operator replaces the file.
             if let Err(failure) = saved {
                 let delay = RETRY_DELAY.min(schedule.every);
@@ -88,37 +106,38 @@ pub(super) async fn run(global: GlobalArgs, directory: &Path, schedule: Schedule
     }
 }
 
-/// The newest scheduled snapshot in `directory`.
-pub(super) fn newest(directory: &Path) -> Result<PathBuf, Failure> {
-    let newest = snapshots(directory).map_err(|error| unusable(directory, &error))?.pop();
-    // Either that date or this clock is wrong, so any choice could restore old data.
-    if let Some((_, path)) = newest.as_ref().filter(|(time, _)| *time > now()) {
-        return Err(Failure::Failed(format!(
-            "{} is dated in the future, so the newest snapshot is unknown: name a snapshot file",
-            path.display()
-        )));
-    }
-    newest.map(|(_, path)| path).ok_or_else(|| {
-        Failure::Failed(format!(
-            "{} is a directory without a scheduled snapshot ({NAME_PREFIX}TIME{NAME_SUFFIX}): name a snapshot file",
-            directory.display()
-        ))
-    })
+/// The id of the cluster, if a member responds.
+async fn cluster_id(global: &GlobalArgs) -> Option<ClusterId> {
+    let context = Context::open(global.clone()).ok()?;
+    Some(context.client.status().await.ok()?.header.cluster_id)
 }
 
-/// Saves, verifies and reports a snapshot.
-async fn save(global: &GlobalArgs, directory: &Path) -> Result<(), Failure> {
+/// Saves, verifies and reports a snapshot. Returns the number of snapshots to keep.
+async fn save(global: &GlobalArgs, directory: &Path, schedule: Schedule) -> Result<usize, Failure> {
+    let room = room(directory).map_err(|error| unusable(directory, &error))?;
+    let Some(keep) = schedule.keep_in(room) else {
+        let mib = schedule.reserve >> 20;
+        return Err(Failure::Failed(format!(
+            "it would leave less than {mib} MiB free for the member"
+        )));
+    };
+    if keep < schedule.keep {
+        output::print_message(format_args!(
+            "warning: the disk has room for only {} beside the member",
+            count_text(keep as u64, "snapshot")
+        ));
+    }
     let path = directory.join(name(now()));
     let saved = save_cluster(&Context::open(global.clone())?, Target::open(&path, false)?).await?;
     if global.output == OutputFormat::Json {
-        return print_saved(&path, &saved, global.output);
+        return print_saved(&path, &saved, global.output).map(|()| keep);
     }
     let content = match &saved.summary {
         Some(summary) => format!("revision {}", summary.revision),
         None => "written by a newer version, checksums verified".to_owned(),
     };
     output::print_message(format_args!("saved {}: {content}, {} bytes", path.display(), saved.len));
-    Ok(())
+    Ok(keep)
 }
 
 /// Deletes old and abandoned files. A failure does not stop the schedule.
@@ -128,91 +147,10 @@ fn clean_up(directory: &Path, keep: usize) {
     }
 }
 
-/// Deletes the snapshots before the newest `keep` intact ones, so that a damaged file never displaces an intact one.
-fn prune(directory: &Path, keep: usize) -> io::Result<()> {
-    let found = past_snapshots(directory)?;
-    if found.len() <= keep {
-        return Ok(());
-    }
-    let mut intact = 0;
-    for (_, path) in found.iter().rev() {
-        if intact < keep {
-            match verify_snapshot_checksums(path) {
-                Ok(()) => intact += 1,
-                Err(error) => output::print_message(format_args!("not counted for --keep: {error}")),
-            }
-        } else if let Err(error) = fs::remove_file(path) {
-            output::print_message(format_args!("cannot delete {}: {error}", path.display()));
-        }
-    }
-    Ok(())
-}
-
 /// The time until the next snapshot.
 fn until_due(newest: Timestamp, now: Timestamp, every: Duration) -> Duration {
     let age = Duration::try_from(now.duration_since(newest)).unwrap_or_default();
     every.saturating_sub(age)
-}
-
-/// The scheduled snapshots in a directory with their times, oldest first. Other files are ignored.
-fn snapshots(directory: &Path) -> io::Result<Vec<(Timestamp, PathBuf)>> {
-    let mut found = Vec::new();
-    for entry in fs::read_dir(directory)? {
-        let entry = entry?;
-        found.extend(time_of(&entry.file_name().to_string_lossy()).map(|time| (time, entry.path())));
-    }
-    found.sort();
-    Ok(found)
-}
-
-/// Omits snapshots with a future date, which would delay the schedule and displace current ones.
-fn past_snapshots(directory: &Path) -> io::Result<Vec<(Timestamp, PathBuf)>> {
-    let mut found = snapshots(directory)?;
-    found.retain(|(time, _)| *time <= now());
-    Ok(found)
-}
-
-fn name(time: Timestamp) -> String {
-    format!("{NAME_PREFIX}{}{NAME_SUFFIX}", time.strftime(TIME_FORMAT))
-}
-
-/// The time in the name of a scheduled snapshot.
-fn time_of(file_name: &str) -> Option<Timestamp> {
-    let time = file_name.strip_prefix(NAME_PREFIX)?.strip_suffix(NAME_SUFFIX)?;
-    let time: Timestamp = time.parse().ok()?;
-    (name(time) == file_name).then_some(time)
-}
-
-/// Deletes unfinished files of commands that were killed.
-fn remove_abandoned(directory: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(directory)? {
-        let entry = entry?;
-        let is_draft = entry.file_name().to_string_lossy().starts_with(DRAFT_PREFIX);
-        if is_draft && entry.metadata()?.modified()?.elapsed().unwrap_or_default() > ABANDONED_AFTER {
-            fs::remove_file(entry.path())?;
-        }
-    }
-    Ok(())
-}
-
-fn unusable(directory: &Path, error: &io::Error) -> Failure {
-    let advice = if error.kind() == io::ErrorKind::NotFound {
-        "; create this directory first"
-    } else if error.kind() == io::ErrorKind::NotADirectory {
-        "; --every needs a directory for the snapshots"
-    } else {
-        ""
-    };
-    Failure::Usage(format!("cannot use {}: {error}{advice}", directory.display()))
-}
-
-fn now() -> Timestamp {
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "the times of snapshots are those of the wall clock"
-    )]
-    let now = SystemTime::now();
-    Timestamp::try_from(now).expect("the clock shows a time before the year 10000")
 }
 
 #[cfg(test)]
@@ -224,19 +162,23 @@ mod tests {
     }
 
     #[test]
-    fn names_contain_their_time_and_other_files_are_ignored() {
-        let saved = time("2026-12-24T06:00:07Z");
-        assert_eq!(name(saved), "quorate-20261224T060007Z.snapshot");
-        assert_eq!(time_of(&name(saved)), Some(saved));
-        for other in [
-            "quorate.snapshot",
-            "quorate-2026-12-24.snapshot",
-            "quorate-20261224T060007Z.snapshot.gz",
-            "quorate-20261224T060007+01.snapshot",
-            "quorate-20261399T000000Z.snapshot",
-        ] {
-            assert_eq!(time_of(other), None, "{other}");
-        }
+    fn snapshots_stop_growing_in_number_before_they_take_the_space_of_the_member() {
+        let schedule = Schedule {
+            every: Duration::ZERO,
+            keep: 28,
+            reserve: 1_000,
+        };
+        let keep = |free_bytes| {
+            schedule.keep_in(Room {
+                free_bytes,
+                snapshot_bytes: 100,
+                snapshots: 7,
+            })
+        };
+        assert_eq!(
+            [1_600, 1_599, 1_100, 1_099].map(keep),
+            [Some(28), Some(7), Some(7), None]
+        );
     }
 
     #[test]
@@ -246,25 +188,5 @@ mod tests {
         assert_eq!(due("2026-12-24T06:10:00Z"), 3_000);
         assert_eq!(due("2026-12-25T06:00:00Z"), 0);
         assert_eq!(due("2026-12-23T06:00:00Z"), 3_600);
-    }
-
-    #[test]
-    fn only_abandoned_drafts_are_deleted() {
-        let directory = tempfile::tempdir().unwrap();
-        let draft = |name: &str, age: u64| {
-            let file = fs::File::create(directory.path().join(name)).unwrap();
-            let modified = file.metadata().unwrap().modified().unwrap() - Duration::from_secs(age);
-            file.set_modified(modified).unwrap();
-        };
-        draft(&format!("{DRAFT_PREFIX}old"), 4_000);
-        draft(&format!("{DRAFT_PREFIX}new"), 10);
-        draft("other", 4_000);
-        remove_abandoned(directory.path()).unwrap();
-        let mut left: Vec<_> = fs::read_dir(directory.path())
-            .unwrap()
-            .map(|entry| entry.unwrap().file_name().into_string().unwrap())
-            .collect();
-        left.sort();
-        assert_eq!(left, [format!("{DRAFT_PREFIX}new"), "other".to_owned()]);
     }
 }

@@ -106,6 +106,16 @@ impl SavedState {
         })
     }
 
+    /// Reads only the beginning of the file at `path`. None if that is damaged, or of a newer version. Blocks.
+    pub fn cluster_id(path: &Path) -> Option<ClusterId> {
+        let mut file = SavedSnapshot::open(path).ok()?;
+        let mut decoder = Decoder::new();
+        for _ in ["header", "first objects"] {
+            decoder.push(&file.next_chunk().ok()??).ok()?;
+        }
+        decoder.cluster_id()
+    }
+
     /// The feature level of the saved cluster. A restored cluster starts at the same level.
     pub fn feature_level(&self) -> FeatureLevel {
         self.state.feature_level()

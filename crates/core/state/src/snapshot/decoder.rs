@@ -3,6 +3,7 @@
 use std::fmt;
 
 use quorate_model::{
+    ClusterId,
     envelope::{self, DecodeError, Kind},
     limits::SNAPSHOT_CHUNK_LEN_MAX,
 };
@@ -79,6 +80,14 @@ impl Decoder {
             Stage::Done(done) => Some(&done.0),
             Stage::Start | Stage::Failed => None,
         }
+    }
+
+    /// The id of the cluster, which is in the first chunk of objects.
+    pub fn cluster_id(&self) -> Option<ClusterId> {
+        let Stage::Objects(partial) = &self.stage else {
+            return None;
+        };
+        partial.state.cluster().map(|cluster| cluster.id)
     }
 
     /// Whether the snapshot is complete. No other chunk is accepted then.

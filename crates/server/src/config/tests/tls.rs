@@ -98,8 +98,8 @@ fn local_access_needs_no_valid_configuration_and_has_all_peers() {
         fs::write(file.path(), lines.concat()).unwrap();
         LocalAccess::read(file.path()).unwrap()
     };
-    assert_eq!(read(&[EXPOSED]), None);
-    let access = read(&[EXPOSED, SECRET, "peers = ['10.0.1.2:7400', '10.0.1.1']"]).unwrap();
+    assert_eq!(read(&[EXPOSED]).secret_file, None);
+    let access = read(&[EXPOSED, SECRET, "peers = ['10.0.1.2:7400', '10.0.1.1']"]);
     assert_eq!(
         access.endpoints,
         ["10.0.1.1:7300", "10.0.1.2:7300"].map(|it| it.parse().unwrap())
