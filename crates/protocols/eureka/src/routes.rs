@@ -4,8 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use axum::response::{IntoResponse as _, Response};
 use http::{
-    HeaderValue, Method,
-    header::{ALLOW, VARY, X_CONTENT_TYPE_OPTIONS},
+    HeaderValue, Method, StatusCode,
+    header::{ACCEPT_ENCODING, ALLOW, CONTENT_ENCODING, VARY, X_CONTENT_TYPE_OPTIONS},
     request::Parts,
 };
 use percent_encoding::percent_decode_str;
@@ -95,7 +95,11 @@ pub(crate) async fn respond(shared: Arc<Shared>, request: axum::extract::Request
         Ok((route, arguments)) => route.respond(&shared, &head, arguments, body).await.into_response(),
         Err(methods) => unknown(&methods),
     };
+    let is_unsupported = response.status() == StatusCode::UNSUPPORTED_MEDIA_TYPE;
     let headers = response.headers_mut();
+    if is_unsupported && head.headers.contains_key(CONTENT_ENCODING) {
+        headers.insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
+    }
     headers.insert(VARY, HeaderValue::from_static("Accept, Accept-Encoding"));
     // Errors repeat texts of the request.
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));

@@ -178,8 +178,9 @@ impl RequestBody {
         };
         let declared = body.size_hint().exact();
         let declared = declared.map(|len| usize::try_from(len).unwrap_or(usize::MAX));
-        let until = Instant::now() + ARRIVAL_TIME_MAX;
-        call.next_step();
+        // The deadline of the call would report an unknown outcome for a request that has not begun.
+        let time = call.next_step().min(ARRIVAL_TIME_MAX);
+        let until = Instant::now() + time;
         loop {
             let len = declared.unwrap_or(read.bytes.len());
             if len > limits::REQUEST_LEN_MAX {
@@ -193,7 +194,7 @@ impl RequestBody {
                 Ok(Some(Ok(frame))) => frame,
                 ended => {
                     self.body = None;
-                    let error = ended.map_err(|_| too_slow())?.and_then(Result::err);
+                    let error = ended.map_err(|_| too_slow(time))?.and_then(Result::err);
                     return error.map_or(Ok(read), |error| Err(incomplete(&error)));
                 }
             };
@@ -218,8 +219,8 @@ fn too_large() -> Error {
     Error::new(Reason::RequestTooLarge, message)
 }
 
-fn too_slow() -> Error {
-    let message = format!("the body did not arrive within {} s", ARRIVAL_TIME_MAX.as_secs());
+fn too_slow(time: Duration) -> Error {
+    let message = format!("the body did not arrive within {} s", time.as_secs_f64());
     Error::new(Reason::DeadlineExceeded, message)
 }
 

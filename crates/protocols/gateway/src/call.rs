@@ -151,7 +151,7 @@ impl Call {
                 .turns
                 .run(parts.account, queue, &parts.is_blocked, handler)
         );
-        let result = parts.deadline.limit(in_turns).await;
+        let result = parts.deadline.limit(parts.record.operation.effect, in_turns).await;
         let result = result.unwrap_or_else(|error| Err(error.into()));
         let blocked_for = std::mem::take(&mut *self.held()).blocked_for.unwrap_or_default();
         let failure = result.as_ref().err().map(Failure::word);

@@ -1,6 +1,9 @@
-//! Decides whether a response may be compressed.
+//! The compression of requests and responses.
 
 use http::{HeaderMap, header::ACCEPT_ENCODING};
+use tonic::{Status, metadata::MetadataValue};
+
+use crate::Reason;
 
 /// Whether `Accept-Encoding` contains gzip with a weight other than 0.
 pub fn accepts_gzip(headers: &HeaderMap) -> bool {
@@ -10,4 +13,18 @@ pub fn accepts_gzip(headers: &HeaderMap) -> bool {
             name.trim().eq_ignore_ascii_case("gzip") && weight.contains(|digit| matches!(digit, '1'..='9'))
         })
     })
+}
+
+/// Refuses a gRPC call with compressed requests, and names the accepted encoding, as gRPC requires.
+pub fn refuse_grpc_compression(headers: &HeaderMap) -> Result<(), Status> {
+    let Some(encoding) = headers.get("grpc-encoding").filter(|name| *name != "identity") else {
+        return Ok(());
+    };
+    let message =
+        format!("the requests are compressed with {encoding:?}, which is not supported: turn compression off");
+    let mut status = Reason::Unimplemented.status(message);
+    status
+        .metadata_mut()
+        .insert("grpc-accept-encoding", MetadataValue::from_static("identity"));
+    Err(status)
 }

@@ -9,7 +9,7 @@ use std::{
 use quorate_model::limits;
 use tokio::time::{Instant, timeout_at};
 
-use crate::{Error, Reason};
+use crate::{Effect, Error, Reason};
 
 /// The time limit of a request without one.
 pub const TIME_LIMIT_DEFAULT: Duration = Duration::from_secs(10);
@@ -78,12 +78,18 @@ impl Deadline {
     }
 
     /// Waits for a handler until the deadline, plus a grace period.
-    pub(crate) async fn limit<F: Future>(&self, mut handler: Pin<&mut F>) -> Result<F::Output, Error> {
+    pub(crate) async fn limit<F: Future>(&self, effect: Effect, mut handler: Pin<&mut F>) -> Result<F::Output, Error> {
         loop {
             let at = *self.at();
             match timeout_at(at + GRACE, handler.as_mut()).await {
                 Ok(output) => return Ok(output),
                 Err(_) if *self.at() > at => {}
+                Err(_) if effect == Effect::Reads => {
+                    return Err(Error::new(
+                        Reason::DeadlineExceeded,
+                        "the read did not finish before its deadline",
+                    ));
+                }
                 Err(_) => {
                     let message = "the request was in progress at its deadline: it may or may not take effect";
                     return Err(Error::new(Reason::OutcomeUnknown, message));
@@ -133,7 +139,7 @@ mod tests {
                 }
                 pending::<()>().await;
             };
-            let error = deadline.limit(pin!(hanging)).await.unwrap_err();
+            let error = deadline.limit(Effect::Changes, pin!(hanging)).await.unwrap_err();
             assert_eq!(
                 (error.reason(), started.elapsed().as_secs()),
                 (Reason::OutcomeUnknown, waited_s)

@@ -40,7 +40,7 @@ mod workers;
 pub use bodies::{BodyMemory, ReadBody, RequestBody, SMALL_BODY_LEN_MAX};
 pub use browser::OWN_PAGE;
 pub use call::Call;
-pub use compression::accepts_gzip;
+pub use compression::{accepts_gzip, refuse_grpc_compression};
 pub use connection::{ClientConnection, StreamPermit};
 pub use credentials::Credentials;
 pub use deadline::TIME_LIMIT_DEFAULT;

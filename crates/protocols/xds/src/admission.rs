@@ -35,6 +35,9 @@ pub(crate) async fn respond(
         )
             .into_response();
     }
+    if let Err(status) = quorate_gateway::refuse_grpc_compression(request.headers()) {
+        return status.into_http();
+    }
     // Boxed, so that the task of the stream does not keep its memory.
     match Box::pin(open(shared, variant, operation, request)).await {
         Ok(stream) => transport::response(stream),

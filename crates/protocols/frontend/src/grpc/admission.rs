@@ -15,7 +15,7 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use http::{StatusCode, Version, request::Parts};
-use quorate_gateway::{Call, Class, Credentials, Gateway};
+use quorate_gateway::{Call, Class, Credentials, Gateway, refuse_grpc_compression};
 use quorate_proto::{grpc_timeout, status::REASON_KEY};
 use quorate_registry::CallerRegistry;
 use tonic::{Code, Status};
@@ -69,6 +69,7 @@ impl Services {
         // Pinned here, because `run` would hold and move several copies.
         let handler = pin!(async {
             let method = method.ok_or_else(|| error::unknown_method(head.uri.path()))?;
+            refuse_grpc_compression(&head.headers)?;
             self.dispatch(&call, method, head, body, Source::Network).await
         });
         call.run(handler).await.unwrap_or_else(Status::into_http)
@@ -94,7 +95,7 @@ impl Services {
         source: Source,
     ) -> Result<Response, Status> {
         if method.path == RESOLVE_PATH {
-            body = match short_request::read(&head.headers, body).await {
+            body = match request_body::in_time(call, short_request::read(body)).await? {
                 Ok(message) => return self.resolve.respond(call, message, len_max(&head.headers)).await,
                 Err(body) => body,
             };
@@ -104,9 +105,13 @@ impl Services {
         }
         let kind = match (method.is_stream, method.operation.class) {
             (false, _) => ResponseKind::Unary(len_max(&head.headers)),
-            (true, Class::Unary | Class::Stream | Class::Renewal) => ResponseKind::Stream { _share: None },
+            (true, Class::Unary | Class::Stream | Class::Renewal) => ResponseKind::Stream {
+                path: method.path,
+                _share: None,
+            },
             // The other streams have limits of their own.
             (true, Class::Exempt) => ResponseKind::Stream {
+                path: method.path,
                 _share: Some(call.blocking_share(method.stream_places())?),
             },
         };

@@ -15,7 +15,7 @@ use bytes::{BufMut as _, Bytes};
 use futures::{StreamExt as _, stream::BoxStream};
 use http::header::CONTENT_TYPE;
 use hyper::body::{Body as HttpBody, Frame};
-use quorate_proto::{codec::MessageDecoder, status::Reason};
+use quorate_proto::codec::MessageDecoder;
 use tonic::{Status, Streaming, metadata::GRPC_CONTENT_TYPE};
 use tower::{Service, service_fn};
 
@@ -57,25 +57,14 @@ where
     M: Encode + 'static,
 {
     service_fn(move |request: Request| {
-        let responses = refuse_compression(&request).and_then(|()| {
-            let decode = |body| Streaming::new_request(MessageDecoder::default(), body, None, Some(request_len_max));
-            open(tonic::Request::from_http(request.map(decode)))
-        });
+        let decode = |body| Streaming::new_request(MessageDecoder::default(), body, None, Some(request_len_max));
+        let responses = open(tonic::Request::from_http(request.map(decode)));
         ready(Ok(responses.map_or_else(Status::into_http, |responses| {
             let mut response = Response::new(Body::new(MessageBody::Messages(responses)));
             response.headers_mut().insert(CONTENT_TYPE, GRPC_CONTENT_TYPE);
             response
         })))
     })
-}
-
-fn refuse_compression(request: &Request) -> Result<(), Status> {
-    match request.headers().get("grpc-encoding") {
-        Some(encoding) if encoding != "identity" => Err(Reason::Unimplemented.status(format!(
-            "the requests are compressed with {encoding:?}, which is not supported: turn compression off"
-        ))),
-        Some(_) | None => Ok(()),
-    }
 }
 
 /// Appends the prefix of an uncompressed message of `len` bytes.
@@ -149,7 +138,7 @@ mod tests {
     use futures::stream;
     use http::StatusCode;
     use http_body_util::BodyExt as _;
-    use tonic::Code;
+    use quorate_proto::status::Reason;
     use tower::ServiceExt as _;
 
     use super::*;
@@ -185,15 +174,5 @@ mod tests {
         assert!(long.is_unique());
         let short = body.frame().await.unwrap().unwrap().into_data().unwrap();
         assert_eq!(short.len(), 2 * (PREFIX_LEN + 3), "ready messages share a buffer");
-    }
-
-    #[tokio::test]
-    async fn compressed_requests_are_refused() {
-        for (encoding, expected) in [("gzip", Some(Code::Unimplemented)), ("identity", None)] {
-            let request = Request::builder().header("grpc-encoding", encoding).body(Body::empty());
-            let response = respond(request.unwrap(), Vec::new()).await;
-            let status = Status::from_header_map(response.headers());
-            assert_eq!(status.map(|status| status.code()), expected);
-        }
     }
 }

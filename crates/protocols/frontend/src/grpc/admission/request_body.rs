@@ -10,8 +10,9 @@ use bytes::Bytes;
 use futures::stream;
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::Frame;
-use quorate_gateway::{BodyMemory, Call, SMALL_BODY_LEN_MAX};
+use quorate_gateway::{BodyMemory, Call, Reason, SMALL_BODY_LEN_MAX};
 use quorate_model::limits::REQUEST_LEN_MAX;
+use tokio::time::timeout;
 use tonic::Status;
 
 use crate::grpc::PREFIX_LEN;
@@ -65,12 +66,22 @@ pub(super) fn limited(body: Body, call: Call, is_stream: bool) -> Body {
     Body::new(StreamBody::new(stream::try_unfold(body, LimitedBody::next)))
 }
 
+/// Waits for a part of a unary request. The deadline of the call would report an unknown outcome instead.
+pub(super) async fn in_time<T>(call: &Call, arrival: impl Future<Output = T>) -> Result<T, Status> {
+    let late = |_| Reason::DeadlineExceeded.status("the request did not arrive before its deadline, nothing was done");
+    timeout(call.time_left(), arrival).await.map_err(late)
+}
+
 // === impl LimitedBody ===
 
 impl LimitedBody {
     async fn next(mut self) -> Result<Option<(Frame<Bytes>, Self)>, Status> {
-        let frame = self.body.frame().await.transpose();
-        let Some(frame) = frame.map_err(|error| Status::from_error(error.into()))? else {
+        let frame = if self.is_stream {
+            self.body.frame().await
+        } else {
+            in_time(&self.call, self.body.frame()).await?
+        };
+        let Some(frame) = frame.transpose().map_err(|error| Status::from_error(error.into()))? else {
             return Ok(None);
         };
         let piece = frame.data_ref().map_or(&[][..], Bytes::as_ref);

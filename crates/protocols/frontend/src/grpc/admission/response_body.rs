@@ -17,11 +17,14 @@ use http::{
 use http_body_util::StreamBody;
 use hyper::body::{Body as HttpBody, Frame};
 use quorate_gateway::{Call, PIECE_LEN_MIN, Recipient, Unread, UnreadResponses};
-use quorate_proto::status::Reason;
+use quorate_proto::status::{REASON_KEY, Reason};
 use quorate_registry::Share;
-use tonic::{Status, codegen::StdError, metadata::GRPC_CONTENT_TYPE};
+use tonic::{Code, Status, codegen::StdError, metadata::GRPC_CONTENT_TYPE};
 
-use crate::grpc::streaming::{PREFIX_LEN, put_prefix};
+use crate::grpc::{
+    error,
+    streaming::{PREFIX_LEN, put_prefix},
+};
 
 /// The request header with the maximum length of the response in bytes.
 pub(crate) const MAX_RESPONSE_BYTES: &str = "quorate-max-response-bytes";
@@ -45,8 +48,8 @@ pub(super) struct SharedFields(Bytes);
 pub(super) enum ResponseKind {
     /// One message of at most this length.
     Unary(usize),
-    /// A stream of short messages, with its place among the blocking requests if it has no limit of its own.
-    Stream { _share: Option<Share> },
+    /// A stream of short messages, with its method, and its place among the blocking requests if it has no limit of its own.
+    Stream { path: &'static str, _share: Option<Share> },
 }
 
 /// The body of a response. It ends with an error in the trailers if the message is longer than the client accepts, or
@@ -127,6 +130,16 @@ impl<B> ResponseBody<B> {
         }
     }
 
+    /// The error with a reason, if the frame ends a stream with one of the gRPC library, as for an invalid message.
+    fn library_error(&self, frame: &Frame<Bytes>) -> Option<Status> {
+        let ResponseKind::Stream { path, .. } = self.kind else {
+            return None;
+        };
+        let trailers = frame.trailers_ref().filter(|it| !it.contains_key(REASON_KEY))?;
+        let status = Status::from_header_map(trailers).filter(|status| status.code() != Code::Ok)?;
+        Some(error::library_error(&status, path))
+    }
+
     /// Starts to send a message in pieces, including the shared fields.
     fn hold(&mut self, message: Bytes) -> Result<(), Status> {
         let shared = std::mem::take(&mut self.shared);
@@ -167,6 +180,9 @@ where
                 Some(Err(error)) => return Poll::Ready(Some(Err(error.into()))),
                 None => return Poll::Ready(None),
             };
+            if let Some(status) = self.library_error(&frame) {
+                return Poll::Ready(Some(Ok(Frame::trailers(trailers(&status)))));
+            }
             let is_short = |data: &Bytes| data.len() + self.shared.len() <= PIECE_LEN_MIN;
             if frame.data_ref().is_none_or(is_short) {
                 return Poll::Ready(Some(Ok(frame)));

@@ -5,23 +5,17 @@
 use axum::body::Body;
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
-use http::{HeaderMap, HeaderName};
 use http_body_util::{BodyExt as _, BodyStream, StreamBody};
 use hyper::body::Frame;
 use prost::Message;
 
 use crate::grpc::PREFIX_LEN;
 
-const ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
-
 /// The longest message. It is too short for the limits of memory and of elements to apply.
 const LEN_MAX: usize = 1 << 10;
 
 /// Returns the message, or else a body with the same content.
-pub(super) async fn read<M: Message + Default>(headers: &HeaderMap, mut body: Body) -> Result<M, Body> {
-    if headers.get(ENCODING).is_some_and(|name| name.as_bytes() != b"identity") {
-        return Err(body);
-    }
+pub(super) async fn read<M: Message + Default>(mut body: Body) -> Result<M, Body> {
     let mut received = Vec::new();
     while let Some(frame) = body.frame().await {
         match frame.as_ref().ok().and_then(Frame::data_ref) {
@@ -71,10 +65,10 @@ mod tests {
 
     #[tokio::test]
     async fn one_short_message_is_decoded_and_other_bodies_are_returned_unchanged() {
-        let (headers, short) = (HeaderMap::new(), framed("cart"));
+        let short = framed("cart");
         for len in [1, 5, 7, 4_096] {
             let body = |bytes: &[u8]| Body::from_stream(stream::iter(pieces(bytes, len)));
-            assert_eq!(read::<String>(&headers, body(&short)).await.unwrap(), "cart");
+            assert_eq!(read::<String>(body(&short)).await.unwrap(), "cart");
             for other in [
                 Vec::new(),
                 short[..8].to_vec(),
@@ -84,7 +78,7 @@ mod tests {
                 vec![1, 0, 0, 0, 0],
                 vec![0, 0, 0, 0, 1, 0xff],
             ] {
-                let returned = read::<String>(&headers, body(&other)).await.unwrap_err();
+                let returned = read::<String>(body(&other)).await.unwrap_err();
                 assert_eq!(axum::body::to_bytes(returned, usize::MAX).await.unwrap(), other);
             }
         }
@@ -93,7 +87,7 @@ mod tests {
     #[test]
     fn long_message_is_passed_on_after_its_prefix() {
         let body = Body::from_stream(stream::iter(pieces(&[0, 1, 0, 0, 0], 5)).chain(stream::pending()));
-        let result = read::<String>(&HeaderMap::new(), body).now_or_never();
+        let result = read::<String>(body).now_or_never();
         assert!(matches!(result, Some(Err(_))), "{result:?}");
     }
 }

@@ -221,7 +221,10 @@ fn message_of_a_stream_is_dropped_only_when_memory_is_short() {
     let mut body = body(
         message(MIB / 2),
         None,
-        ResponseKind::Stream { _share: None },
+        ResponseKind::Stream {
+            path: "/Test/Stream",
+            _share: None,
+        },
         &responses,
     );
     let _piece = next_piece(&mut body);
