@@ -15,9 +15,6 @@ const LIMIT_MAX: u32 = 1_000_000;
 /// The default limit with `--since`, whose oldest events matter most.
 const SINCE_LIMIT: u32 = 100_000;
 
-/// A time in 1973. A smaller number is more likely an age without a unit, seconds or a revision.
-const UNIX_MS_MIN: u64 = 100_000_000_000;
-
 /// See [`ClientVerb::Events`](super::ClientVerb::Events).
 #[derive(Debug, Args)]
 pub(crate) struct EventsArgs {
@@ -98,9 +95,6 @@ fn end_time(text: &str) -> Result<u64, String> {
 }
 
 fn parse_time(text: &str, is_end: bool) -> Result<u64, String> {
-    if text.trim().parse::<u64>().is_ok_and(|number| number < UNIX_MS_MIN) {
-        return Err("add a unit, as in 10m, or use a time such as 03:12, or @ before seconds since 1970".to_owned());
-    }
     let now_ms = u64::try_from(Timestamp::now().as_millisecond()).unwrap_or(0);
     let parse = if is_end { time_text::parse_end } else { time_text::parse };
     parse(text, now_ms, &TimeZone::system()).map_err(|error| error.problem().to_owned())

@@ -148,7 +148,7 @@ impl Client {
         at: PointInTime,
     ) -> Result<ClusterResponse<PastInstances>, Error> {
         let (time, revision) = match at {
-            PointInTime::UnixMs(ms) => (ms.to_string(), 0),
+            PointInTime::UnixMs(ms) => (time_text(ms), 0),
             PointInTime::Revision(revision) => (String::new(), revision.get()),
         };
         let request = |_consistency, page_token| pb::ResolveAtRequest {
@@ -172,8 +172,8 @@ impl Client {
             namespace: self.namespace.to_string(),
             service: query.service.as_ref().map_or_default(ToString::to_string),
             all_namespaces: query.all_namespaces,
-            since: query.since_ms.as_ref().map_or_default(ToString::to_string),
-            until: query.until_ms.as_ref().map_or_default(ToString::to_string),
+            since: query.since_ms.map_or_default(time_text),
+            until: query.until_ms.map_or_default(time_text),
             kinds: query.kinds.clone(),
             address: query.address.clone().unwrap_or_default(),
             page_size: page_size(query.limit),
@@ -268,6 +268,12 @@ fn is_from_old_member(result: &Result<Response<pb::ListEventsResponse>, Status>)
         Ok(response) => !response.get_ref().filters_applied,
         Err(status) => status.message().starts_with("service: invalid service name"),
     }
+}
+
+/// Members refuse a number outside of this range, and have no events there.
+fn time_text(ms: u64) -> String {
+    let range = quorate_model::limits::UNIX_MS;
+    ms.clamp(range.start, range.end - 1).to_string()
 }
 
 #[cfg(test)]

@@ -297,3 +297,6 @@ pub const ROLES_PER_TOKEN_MAX: usize = 16;
 /// Maximum number of `register` patterns that a lease records of the caller that granted it. Most tokens have one or two,
 /// and a lease with the longest ones takes a quarter of the space of the largest instance.
 pub const PATTERNS_PER_LEASE_MAX: usize = 16;
+
+/// The milliseconds since the Unix epoch that a caller may state: from 1973 to 5138. Another number has another unit.
+pub const UNIX_MS: std::ops::Range<u64> = 100_000_000_000..100_000_000_000_000;

@@ -6,7 +6,7 @@ use jiff::{
     tz::{Offset, TimeZone},
 };
 
-use crate::InvalidValue;
+use crate::{InvalidValue, limits::UNIX_MS};
 
 /// Longer than any time with an offset and the name of its zone. Error messages quote the text.
 const LEN_MAX: usize = 80;
@@ -21,7 +21,10 @@ pub fn parse(text: &str, now_ms: u64, zone: &TimeZone) -> Result<u64, InvalidVal
         return Err(InvalidValue::new("time", format!("longer than {LEN_MAX} bytes")));
     }
     if let Ok(ms) = text.parse() {
-        return Ok(ms);
+        let problem = "add a unit, as in 10m, or use a time such as 03:12, or @ before seconds since 1970";
+        return (ms == 0 || UNIX_MS.contains(&ms))
+            .then_some(ms)
+            .ok_or_else(|| InvalidValue::new("time", problem));
     }
     match parse_lowercase(&text.to_ascii_lowercase(), timestamp(now_ms), zone) {
         Ok(time) => Ok(u64::try_from(time.as_millisecond()).unwrap_or(0)),
@@ -229,6 +232,15 @@ mod tests {
         }
         let error = parse_utc(&"x".repeat(81), 0).unwrap_err();
         assert_eq!(error.problem(), "longer than 80 bytes");
+    }
+
+    #[test]
+    fn number_that_is_not_in_milliseconds_is_rejected() {
+        for text in ["10", "1760000000", "1760000000123456"] {
+            let error = parse_end_utc(text, ms(NOW)).unwrap_err();
+            assert!(error.problem().contains("@ before seconds"), "{text}: {error}");
+        }
+        assert_eq!(parse_utc("0", ms(NOW)), Ok(0));
     }
 
     #[test]

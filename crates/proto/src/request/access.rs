@@ -283,10 +283,18 @@ impl TryFrom<pb::ImportTokenRequest> for ImportToken {
             secret: message.secret.parse::<TokenSecret>().field("secret")?,
             roles,
             description,
-            expires_at_ms: message.expires_at_ms,
+            expires_at_ms: message.expires_at_ms.map(unix_ms).transpose().field("expires_at_ms")?,
             replace: message.replace,
         })
     }
+}
+
+fn unix_ms(ms: u64) -> Result<u64, InvalidValue> {
+    let invalid = || InvalidValue::new("time", format!("{ms} is not in milliseconds since 1970"));
+    quorate_model::limits::UNIX_MS
+        .contains(&ms)
+        .then_some(ms)
+        .ok_or_else(invalid)
 }
 
 impl From<ImportToken> for pb::ImportTokenRequest {

@@ -37,7 +37,10 @@ async fn imported_secret_works_in_each_api_until_it_expires_or_is_revoked() {
     let secret = || SECRET.parse::<TokenSecret>().unwrap();
     let note = || "old".parse::<TokenDescription>().unwrap();
     let import = |expiry| Box::pin(admin.import_token(secret(), [RoleName::admin()], note(), expiry));
-    let (one, other) = tokio::join!(import(Some(1)), import(Some(1)));
+    let in_seconds = import(Some(1_760_000_000)).await.unwrap_err();
+    assert!(in_seconds.to_string().contains("milliseconds"), "{in_seconds}");
+    let past = Some(1_760_000_000_000);
+    let (one, other) = tokio::join!(import(past), import(past));
     let (one, other) = (one.unwrap().value, other.unwrap().value);
     assert_eq!(one.token, other.token);
     assert!(one.token.expired && one.existed != other.existed);

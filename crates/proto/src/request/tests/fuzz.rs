@@ -160,7 +160,12 @@ fn damaged_access_requests_do_not_panic() {
     fuzz::<_, cluster::SetRoleRequest>("SetRoleRequest, AccessRole, RoleCondition", set_role());
     fuzz::<_, cluster::DeleteRoleRequest>("DeleteRoleRequest", role_name().prop_map(|name| DeleteRole { name }));
     fuzz::<_, cluster::CreateTokenRequest>("CreateTokenRequest", create_token());
-    let imports = (create_token(), "[0-9a-f-]{36}", any::<Option<u64>>(), any::<bool>());
+    let imports = (
+        create_token(),
+        "[0-9a-f-]{36}",
+        option::of(limits::UNIX_MS),
+        any::<bool>(),
+    );
     let imports = imports.prop_map(|(token, secret, expires_at_ms, replace)| ImportToken {
         secret: secret.parse().unwrap(),
         roles: token.roles().clone(),
