@@ -30,6 +30,18 @@ export async function key_is_created_edited_deleted_and_rolled_back({ start, ope
   await tab.sees("app/", "config");
 }
 
+export async function key_without_a_history_is_deleted_only_after_a_second_confirmation({ start, open }) {
+  const cluster = await start();
+  await cluster.put("vault/keyring", "secret");
+  const tab = await open(`${cluster.url()}/ui/#/keys/vault/keyring`);
+  await tab.click("Delete");
+  await tab.click("Delete");
+  await tab.sees("no rollback could undo this change");
+  assert.equal(await cluster.value("vault/keyring"), "secret");
+  await tab.confirm("Delete permanently");
+  assert.deepEqual((await cluster.call("GET", "keys?prefix=vault/")).entries, []);
+}
+
 export async function editor_does_not_overwrite_the_version_of_another_tab({ start, open }) {
   const cluster = await start();
   await cluster.put("pool", "10");

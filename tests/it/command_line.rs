@@ -312,6 +312,7 @@ async fn status_shows_the_members_as_json_and_as_a_table() {
         &status,
         &[
             "appliedIndex",
+            "backupAgeMs",
             "cluster",
             "freeDiskBytes",
             "header",

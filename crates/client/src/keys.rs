@@ -104,7 +104,7 @@ impl Keys {
         self
     }
 
-    /// Lets a deletion fail with `LIMIT_EXCEEDED` if the history cannot keep its keys for a rollback.
+    /// Lets a deletion or a rollback fail with `LIMIT_EXCEEDED` if the history cannot keep the values that it removes.
     #[must_use]
     pub fn undoable(mut self, undoable: bool) -> Self {
         self.undoable = undoable;

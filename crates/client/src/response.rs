@@ -205,6 +205,8 @@ pub struct StatusReport {
     pub details: BTreeMap<MemberId, MemberDetails>,
     /// The zones that have voters, ordered by name.
     pub zones: Vec<ZoneSurvival>,
+    /// The time since the last backup, if one is recorded.
+    pub backup_age: Option<Duration>,
 }
 
 /// The status of a member and its view of the cluster.

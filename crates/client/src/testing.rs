@@ -254,6 +254,7 @@ impl Cluster for MockMember {
         demote_member DemoteMemberRequest DemoteMemberResponse,
         make_spare MakeSpareRequest MakeSpareResponse,
         transfer_leader TransferLeaderRequest TransferLeaderResponse,
+        record_backup RecordBackupRequest RecordBackupResponse,
         self_test SelfTestRequest SelfTestResponse,
         get_upgrade GetUpgradeRequest GetUpgradeResponse,
         finish_upgrade FinishUpgradeRequest FinishUpgradeResponse;

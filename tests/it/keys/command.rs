@@ -68,6 +68,20 @@ async fn values_pass_unchanged_through_files_and_pipes() {
 }
 
 #[tokio::test]
+async fn deletion_that_cannot_be_undone_needs_a_confirmation() {
+    let cluster = Cluster::start(1).await;
+    write(&cluster, "key put vault/keyring secret").await;
+    for line in ["key delete vault/keyring", "key delete --recursive vault/"] {
+        let refused = quorate(&cluster, line).await.exited_with(1);
+        refused.assert_stderr_line(&["no rollback could undo", "--permanent", "LIMIT_EXCEEDED"]);
+    }
+    assert_eq!(
+        json(&cluster, "key delete --recursive vault/ --permanent").await["changed"],
+        1
+    );
+}
+
+#[tokio::test]
 async fn conditional_writes_change_nothing_if_the_key_has_changed() {
     let cluster = Cluster::start(1).await;
     let first = write(&cluster, "key put a 1 --if-revision 0").await;

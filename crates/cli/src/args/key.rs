@@ -214,6 +214,9 @@ pub(crate) struct KeyRollbackArgs {
     /// Let a prefix such as `shop` change the keys of `shopping/` as well as those of `shop/`.
     #[arg(long, conflicts_with = "key")]
     pub(crate) any_prefix: bool,
+    /// Roll back even if the history cannot keep the current values, so that no rollback can restore them.
+    #[arg(long)]
+    pub(crate) permanent: bool,
     #[command(flatten)]
     pub(crate) write: KeyWriteArgs,
 }

@@ -1,11 +1,13 @@
 //! The status of a member and of the cluster.
 
+use std::time::Duration;
+
 use quorate_client::{ClusterResponse, LeaseStatus, ProcessStatus, Status};
 use serde::Serialize;
 
 use super::{
     cluster::{ClusterStatusView, MemberStatuses},
-    format::{count_text, milliseconds},
+    format::{count_text, duration_text, milliseconds},
     header::HeaderView,
     member_label,
     members::MemberView,
@@ -46,6 +48,7 @@ struct DetailsView {
     instances: u64,
     read_only: String,
     free_disk_bytes: Option<u64>,
+    backup_age_ms: Option<u64>,
     leases: LeaseStatusView,
     process: Option<ProcessStatusView>,
 }
@@ -123,6 +126,14 @@ impl StatusView {
         }
     }
 
+    /// Adds the time since the last backup.
+    pub(crate) fn with_backup_age(mut self, age: Option<Duration>) -> Self {
+        if let Some(details) = &mut self.details {
+            details.backup_age_ms = age.map(milliseconds);
+        }
+        self
+    }
+
     /// The details of the member that responded.
     fn member_lines(&self) -> Vec<String> {
         let Self { version, role, .. } = self;
@@ -149,6 +160,10 @@ impl StatusView {
             "log index {last_log_index}, applied {applied_index}, state hash {state_hash}"
         ));
         lines.push(format!("{services}, {instances}, {}", details.leases.text()));
+        lines.push(match details.backup_age_ms {
+            Some(ms) => format!("last backup {} ago", duration_text(ms)),
+            None => "no backup recorded".to_owned(),
+        });
         lines.extend(security);
         lines.extend(details.process.as_ref().map(ProcessStatusView::line));
         let free_mib = details.free_disk_bytes.map(|bytes| bytes >> 20);
@@ -167,6 +182,7 @@ impl From<&Status> for DetailsView {
             instances: status.instances,
             read_only: status.read_only.clone().unwrap_or_default(),
             free_disk_bytes: status.free_disk_bytes,
+            backup_age_ms: None,
             leases: (&status.leases).into(),
             process: status.process.map(ProcessStatusView::from),
         }

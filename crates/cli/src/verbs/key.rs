@@ -17,7 +17,7 @@ use std::{
 };
 
 use quorate_client::{
-    ClusterResponse, Error, Reason,
+    ClusterResponse, Error,
     keys::{KeyEvent, KeyWatcher, Keys, Written},
 };
 use quorate_model::{
@@ -92,20 +92,14 @@ async fn put(context: &Context, args: &KeyPutArgs) -> Result<(), Failure> {
 
 async fn delete(context: &Context, args: &KeyDeleteArgs) -> Result<(), Failure> {
     let keys = writer(context, &args.write).undoable(!args.permanent);
-    let prefix = args.recursive.then(|| args.prefix()).transpose()?;
-    let deletion = async {
-        let result = if let Some(prefix) = prefix {
-            keys.delete_prefix(prefix).await
-        } else {
-            let transaction = args.condition.add_to(keys.transaction(), &args.key);
-            keys.transact(transaction.delete(args.key.clone())).await
-        };
-        if !args.permanent && result.as_ref().is_err_and(|it| it.reason() == Some(Reason::LimitExceeded)) {
-            output::print_message(format_args!("--permanent confirms a deletion that cannot be undone"));
-        }
-        result
+    let wait = &args.write.wait;
+    let response = if args.recursive {
+        undo::send_removal(context, wait, true, keys.delete_prefix(args.prefix()?)).await?
+    } else {
+        let transaction = args.condition.add_to(keys.transaction(), &args.key);
+        let transaction = transaction.delete(args.key.clone());
+        undo::send_removal(context, wait, false, keys.transact(transaction)).await?
     };
-    let response = context.send_write(&args.write.wait, deletion).await?;
     print_written(context, &response, KeyChange::Deleted)?;
     if response.value.changed > 0 {
         return Ok(());
@@ -192,7 +186,11 @@ async fn store(context: &Context, args: &KeyStoreArgs) -> Result<(), Failure> {
 
 /// The keys of the namespace, for writes with these options.
 fn writer(context: &Context, args: &KeyWriteArgs) -> Keys {
-    let keys = context.keys().comment(args.comment.clone());
+    with_options(context.keys(), args)
+}
+
+fn with_options(keys: Keys, args: &KeyWriteArgs) -> Keys {
+    let keys = keys.comment(args.comment.clone());
     match args.wait.propagate() {
         Some(propagate) => keys.propagate(propagate),
         None => keys,

@@ -103,7 +103,8 @@ pub(super) async fn status(context: &Context, args: &StatusArgs) -> Result<(), F
         header,
         value: report.status,
     };
-    context.print(&StatusView::new(&response, report.has_details, &members))?;
+    let view = StatusView::new(&response, report.has_details, &members);
+    context.print(&view.with_backup_age(report.backup_age))?;
     if is_ready || !args.ready {
         return Ok(());
     }

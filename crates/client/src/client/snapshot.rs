@@ -43,6 +43,14 @@ impl Client {
     pub async fn save_snapshot(&self) -> Result<ClusterResponse<SnapshotStream>, Error> {
         self.rpc.call(RequestKind::Read, SaveSnapshotRequest {}, open).await
     }
+
+    /// Records that a snapshot has just been stored, so that the status shows the age of the last backup.
+    pub async fn record_backup(&self) -> Result<ClusterResponse<()>, Error> {
+        let send = |channel, request| async move { ClusterClient::new(channel).record_backup(request).await };
+        self.rpc
+            .call(RequestKind::IdempotentWrite, pb::RecordBackupRequest {}, send)
+            .await
+    }
 }
 
 async fn open(channel: MemberService, request: Request<SaveSnapshotRequest>) -> Result<Response<Opened>, Status> {

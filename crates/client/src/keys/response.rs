@@ -40,6 +40,8 @@ pub struct Written {
     pub skipped: u32,
     /// The number of keys that a rollback has deleted. Absent for other writes, and below feature level 4.
     pub deleted: Option<u32>,
+    /// If keys were changed in several steps: the revision before the first, to which a rollback undoes all of them.
+    pub revision_before: Option<Revision>,
     /// The fencing token of the last lock that the write acquired.
     pub token: Option<Revision>,
     /// The propagation of the change, if the write waited for it: see [`Keys::propagate`](super::Keys::propagate).
@@ -148,6 +150,7 @@ impl TryFrom<pb::WriteKeysResponse> for ClusterResponse<Written> {
 
     fn try_from(message: pb::WriteKeysResponse) -> Result<Self, InvalidField> {
         let written = Written {
+            revision_before: message.revision_before.map(Revision::new),
             revision: Revision::new(message.revision),
             changed: message.changed,
             skipped: message.skipped,

@@ -91,7 +91,8 @@ impl Keys {
                     key: key,
                     prefix: prefix,
                     any_prefix: true,
-                    revision: to.get()
+                    revision: to.get(),
+                    undoable: common.undoable
                 },
                 common
             )

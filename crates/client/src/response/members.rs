@@ -211,6 +211,14 @@ impl TryFrom<pb::ReplaceMemberResponse> for ClusterResponse<()> {
     }
 }
 
+impl TryFrom<pb::RecordBackupResponse> for ClusterResponse<()> {
+    type Error = InvalidField;
+
+    fn try_from(message: pb::RecordBackupResponse) -> Result<Self, InvalidField> {
+        Self::new(message.header, ())
+    }
+}
+
 impl TryFrom<pb::UpdateMemberResponse> for ClusterResponse<()> {
     type Error = InvalidField;
 

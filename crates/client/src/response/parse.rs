@@ -235,6 +235,7 @@ impl TryFrom<cluster_pb::StatusResponse> for ClusterResponse<StatusReport> {
         let zones = message.zones.iter().filter_map(ZoneSurvival::parse).collect();
         let (names, details) = (names_of(&message.members), details_of(&message.members));
         let is_hidden = message.details_hidden;
+        let backup_age = message.backup_age_ms.map(Duration::from_millis);
         let ClusterResponse { header, value: status } = ClusterResponse::<Status>::try_from(message)?;
         // Version 0.2.0 has no flag. Access is enforced by log entries, so an empty log means that it hides the log.
         let is_enforced = status
@@ -250,6 +251,7 @@ impl TryFrom<cluster_pb::StatusResponse> for ClusterResponse<StatusReport> {
             problems,
             details,
             zones,
+            backup_age,
         };
         Ok(Self { header, value })
     }

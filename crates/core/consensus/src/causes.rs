@@ -2,6 +2,7 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use quorate_model::FeatureLevel;
 use quorate_state::applied_entry::{Author, ExchangeCause, LeaderCause};
 
 /// The cause of an entry without a command.
@@ -32,6 +33,17 @@ struct PendingCauses {
 pub struct Attribution<'a>(&'a Causes);
 
 // === impl Cause ===
+
+impl Cause {
+    /// The part that the log of a feature level can contain.
+    pub(crate) fn at_level(mut self, level: FeatureLevel) -> Self {
+        if level < FeatureLevel::DISK_CAUSES {
+            self.leader.take_if(|cause| *cause == LeaderCause::LowDisk);
+            self.exchange.take_if(|cause| *cause == ExchangeCause::LowDisk);
+        }
+        self
+    }
+}
 
 impl From<LeaderCause> for Cause {
     fn from(cause: LeaderCause) -> Self {

@@ -44,6 +44,7 @@ use crate::{
 
 mod bootstrap;
 mod campaigns;
+mod disk_space;
 mod hand_over;
 mod heartbeats;
 mod leader_failover;
@@ -55,7 +56,6 @@ mod monitor;
 mod pings;
 mod propose;
 mod read_index;
-mod disk_space;
 mod self_test;
 mod shutdown;
 

@@ -81,11 +81,12 @@ impl StampingLog {
         for entry in entries {
             if let Some(wall_ms) = wall_ms {
                 entry.payload.wall_ms = wall_ms;
-                entry.payload.cause = match entry.payload.content {
+                let cause = match entry.payload.content {
                     EntryPayload::Normal(_) => None,
                     EntryPayload::Blank => Some(self.election_cause(entry.log_id.leader_id.term)),
                     EntryPayload::Membership(_) => Some(self.health.causes.of_change()),
                 };
+                entry.payload.cause = cause.map(|cause| cause.at_level(self.log.log().feature_level()));
                 self.uncommitted.push(entry);
             }
             self.last_term = entry.log_id.leader_id.term;

@@ -5,7 +5,10 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::{AtomicI64, Ordering}},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicI64, Ordering},
+    },
     time::Duration,
 };
 
@@ -62,22 +65,39 @@ impl WallClock {
 
     /// Compares the clocks again, for [`Clock::wall_ms`].
     pub(crate) fn update(&self) {
-        let offset = self.offset_of(self.correct(self.own_ms()));
-        self.agreed.store(offset.try_into().unwrap_or(i64::MAX), Ordering::Relaxed);
+        let own_ms = self.own_ms();
+        let mut agreed_ms = self.correct(own_ms);
+        if !self.knows_other_voter() {
+            // The time of the log stands still while a member is down, and would let expired tokens pass.
+            agreed_ms = agreed_ms.max(own_ms);
+        }
+        let offset = self.offset_of(agreed_ms);
+        self.agreed
+            .store(offset.try_into().unwrap_or(i64::MAX), Ordering::Relaxed);
     }
 
     /// The members whose clocks are wrong, each with the milliseconds by which it is ahead.
     pub(crate) fn wrong_clocks(&self) -> Vec<(u64, i128)> {
+        if self.has_other_voters() && !self.knows_other_voter() {
+            return Vec::new();
+        }
         let own_ms = self.own_ms();
         let median = self.offset_of(self.correct(own_ms));
         let offsets = self.lock();
-        let peers = offsets.peers.iter();
-        let mut clocks: Vec<_> = peers.filter_map(|(id, (_, offset))| Some((*id, (*offset)?))).collect();
-        if !clocks.is_empty() {
-            clocks.push((self.member_id, self.offset_of(own_ms)));
-        }
-        let errors = clocks.into_iter().map(|(id, offset)| (id, offset - median));
+        let peers = offsets
+            .peers
+            .iter()
+            .filter_map(|(id, (_, offset))| Some((*id, (*offset)?)));
+        let clocks = peers.chain([(self.member_id, self.offset_of(own_ms))]);
+        let errors = clocks.map(|(id, offset)| (id, offset - median));
         errors.filter(|(_, error)| error.abs() > SKEW_MS_SHOWN).collect()
+    }
+
+    fn knows_other_voter(&self) -> bool {
+        self.lock()
+            .peers
+            .values()
+            .any(|(votes, offset)| *votes && offset.is_some())
     }
 
     /// Sets the members, and whether each of them votes.
@@ -248,6 +268,10 @@ mod tests {
         let clock = Arc::new(SetClock(NOW.into()));
         let wall_clock = WallClock::new(1, clock.clone());
         wall_clock.set_members((1..=3).map(|id| (id, true)));
+        wall_clock.note_applied(Some(NOW - DAY));
+        wall_clock.update();
+        assert_eq!(wall_clock.wall_ms(), NOW, "after a day without contact");
+        assert_eq!(wall_clock.wrong_clocks(), []);
         wall_clock.note_peer(2, NOW);
         wall_clock.note_peer(3, NOW);
         assert_eq!(wall_clock.wrong_clocks(), []);

@@ -48,7 +48,7 @@ impl FeatureLevel {
     /// | 5 | the cluster records how long its clients can keep an old state |
     /// | 5 | members check the host of a service that the Consul API registers without a check |
     /// | 5 | a rollback in steps is checked as a whole, and keeps the versions that it needs |
-    /// | 5 | the cluster records the time of its last backup |
+    /// | 5 | the cluster records the time of its last backup; a full disk is a cause of leaders and exchanges |
     pub const NEWEST: Self = Self(5);
 
     /// The level from which all members can run the [check of a host](crate::Check::of_host).
@@ -137,6 +137,9 @@ impl FeatureLevel {
 
     /// The level from which the state has the time of the last backup.
     pub const BACKUP_TIME: Self = Self(5);
+
+    /// The level from which log entries can name a full disk as the cause of a new leader or of an exchange.
+    pub const DISK_CAUSES: Self = Self(5);
 
     /// The level with this number, which may be higher than this version supports.
     pub const fn new(level: u8) -> Self {

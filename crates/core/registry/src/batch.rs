@@ -113,6 +113,7 @@ fn concerns_request(error: &Error) -> bool {
         ),
         Error::TooLarge { .. }
         | Error::BatchRejected { .. }
+        | Error::NotUndoable
         | Error::UpgradePending { .. }
         | Error::PermissionDenied { .. }
         | Error::Forbidden { .. }

@@ -43,10 +43,10 @@ pub enum Error {
         /// The time after which a retry makes sense.
         retry_after: Duration,
     },
-    /// The history cannot keep the keys that a deletion has to leave there.
+    /// The history cannot keep the values that a write has to leave there.
     #[error(
-        "no rollback could undo this deletion, because the history has no room for it or its depth is 0; nothing was \
-         deleted"
+        "no rollback could undo this change, because the history is too small or has the depth 0, nothing was done: \
+         confirm it as permanent (`--permanent`, or no `undoable` in the APIs)"
     )]
     NotUndoable,
     /// The cluster is read-only: it rejects writes that need more space.

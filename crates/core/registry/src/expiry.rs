@@ -39,7 +39,8 @@ pub(crate) fn start<Q: ConsensusApi>(own_id: MemberId, consensus: Q, tasks: &Tas
 async fn run<Q: ConsensusApi>(own_id: MemberId, consensus: Q) {
     let command = Command::PassTime.encode();
     let command = command.expect("a command without values is always short enough");
-    let (mut recorded, mut idle_since) = (consensus.view().log_time(), Instant::now());
+    let mut recorded = consensus.view().log_time();
+    let mut idle_since = Instant::now();
     loop {
         sleep_to_tick(CHECK_INTERVAL).await;
         while is_due(own_id, &consensus) && propose(own_id, &consensus, command.clone()).await {}

@@ -9,7 +9,7 @@ use async_recursion::async_recursion as boxed;
 use quorate_model::{
     Consistency, FeatureLevel, PageRequest, RequestKey, Revision,
     keys::{
-        HistoryDepth, Key, KeyAction, KeyEntry, KeyName, KeyPermission, KeyScope, KeySelection, KeyVersion, Operation,
+        HistoryDepth, Key, KeyAction, KeyEntry, KeyName, KeyPermission, KeyScope, KeySelection, KeyVersion,
         PackedEntry, StoreSize, TransactionParts,
     },
 };
@@ -21,7 +21,6 @@ use quorate_state::{
 use crate::{
     CallerRegistry, Error, WithHeader,
     access::{Grants, Needs},
-    deadline::Deadline,
     route::Retry,
 };
 
@@ -147,23 +146,32 @@ impl CallerRegistry {
         })
     }
 
-    /// Returns a function that fails if no rollback could undo the deletions of a transaction. It belongs on a worker.
+    /// Returns a function that fails if no rollback could undo the deletions and rollbacks of a transaction. It
+    /// belongs on a worker.
     pub async fn require_undo(
         &self,
         transaction: &TransactionParts,
         time_left: Duration,
     ) -> Result<impl FnOnce() -> Result<(), Error> + Send + use<>, Error> {
-        let deletions = transaction.operations.iter().filter(|it| matches!(it, Operation::Delete(_)));
-        let scopes = deletions.map(|it| KeyScope::new(transaction.namespace.clone(), it.range()));
+        let namespace = transaction.namespace.clone();
         let query = |state: &State, grants: &Grants| {
-            // The write itself is refused for the other scopes.
-            let may_write = |scope: &KeyScope| grants.allows(&KeyPermission::Scope(KeyAction::Write, scope.clone()).into());
-            Ok((Box::new(state.clone()), scopes.filter(may_write).collect::<Vec<_>>()))
+            let mut operations = transaction.operations.clone();
+            // The write itself is refused for the others.
+            operations.retain(|operation| {
+                let scope = KeyScope::new(namespace.clone(), operation.range());
+                grants.allows(&KeyPermission::Scope(KeyAction::Write, scope).into())
+            });
+            Ok((Box::new(state.clone()), operations))
         };
         let needs = KeyPermission::Any(KeyAction::Write).into();
         let mode = (KeySelection::All, Consistency::Linearizable);
-        let (state, scopes) = self.read_keys(needs, mode, time_left, query).await?.value;
-        Ok(move || state.can_undo_deletion(&scopes).then_some(()).ok_or(Error::NotUndoable))
+        let (state, operations) = self.read_keys(needs, mode, time_left, query).await?.value;
+        Ok(move || {
+            state
+                .can_undo(&namespace, &operations)
+                .then_some(())
+                .ok_or(Error::NotUndoable)
+        })
     }
 
     /// Returns the size and the settings of the store.
@@ -193,29 +201,34 @@ impl CallerRegistry {
         self.write(&command, Retry::NotIdempotent, &deadline, transacted).await
     }
 
-    /// Applies a transaction. With `in_steps`, its only operation may change more keys than one log entry can.
-    #[boxed]
+    /// Applies a transaction in one log entry.
     pub async fn write_keys(
         &self,
         transaction: TransactionParts,
         key: Option<RequestKey>,
-        in_steps: bool,
         time_left: Duration,
     ) -> Result<WithHeader<TransactionOutcome>, Error> {
-        let deadline = self.shared.deadline(time_left);
-        let retry = key.map_or(Retry::NotIdempotent, |_| Retry::Idempotent);
-        let is_range = |operation: &Operation| operation.range().is_prefix();
-        let mut write = KeyWrite {
-            step: (in_steps && transaction.operations.iter().all(is_range)).then_some(0),
-            transaction,
-            key,
-            written_at_ms: self.shared.clock.wall_ms(),
-        };
-        let mut done = self.write_step(&write, retry, &deadline).await?;
+        self.write_step(transaction, key, None, time_left).await
+    }
+
+    /// Applies an operation on a prefix, which may change more keys than one log entry can. `next_step` returns the time
+    /// for each step. If there were several, the result also has the revision before the first.
+    #[boxed]
+    pub async fn write_prefix(
+        &self,
+        transaction: TransactionParts,
+        key: Option<RequestKey>,
+        next_step: &(dyn Fn() -> Duration + Sync),
+    ) -> Result<(WithHeader<TransactionOutcome>, Option<Revision>), Error> {
+        let mut step = 0;
+        let mut done = self
+            .write_step(transaction.clone(), key, Some(step), next_step())
+            .await?;
+        let before = done.value.revision.get().checked_sub(1).filter(|_| done.value.has_more);
         while done.value.has_more {
-            write.step = write.step.map(|step| step + 1);
+            step += 1;
             let changed = done.value.changed;
-            let next = self.write_step(&write, retry, &deadline).await;
+            let next = self.write_step(transaction.clone(), key, Some(step), next_step()).await;
             // No error may claim that nothing was done.
             let mut next = next.map_err(|error| Error::OutcomeUnknown {
                 problem: format!("{changed} changes were made before a step failed ({error}); repeat it for the rest"),
@@ -225,17 +238,26 @@ impl CallerRegistry {
             next.value.revision = next.value.revision.max(done.value.revision);
             done = next;
         }
-        Ok(done)
+        Ok((done, before.map(Revision::new)))
     }
 
+    #[boxed]
     async fn write_step(
         &self,
-        write: &KeyWrite,
-        retry: Retry,
-        deadline: &Deadline,
+        transaction: TransactionParts,
+        key: Option<RequestKey>,
+        step: Option<u32>,
+        time_left: Duration,
     ) -> Result<WithHeader<TransactionOutcome>, Error> {
-        let command = Command::WriteKeys(Box::new(write.clone()));
-        self.write(&command, retry, deadline, transacted).await
+        let command = Command::WriteKeys(Box::new(KeyWrite {
+            transaction,
+            key,
+            step,
+            written_at_ms: self.shared.clock.wall_ms(),
+        }));
+        let retry = key.map_or(Retry::NotIdempotent, |_| Retry::Idempotent);
+        self.write(&command, retry, &self.shared.deadline(time_left), transacted)
+            .await
     }
 
     /// Reads a view by which the caller has `needs`, and which contains the revision of `selection`.

@@ -147,7 +147,9 @@ impl Membership {
         if status.role != Role::Leader {
             return Err(status.leader);
         }
-        self.consensus.fill_free_disk_bytes(&mut status.members);
+        for member in &mut status.members {
+            member.free_disk_bytes = self.consensus.disk_space(member.id).and_then(|space| space.free_bytes);
+        }
         Ok(MemberList {
             members: status.members,
             last_log: status.last_log,

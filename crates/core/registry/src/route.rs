@@ -266,6 +266,7 @@ fn is_final_rejection(rejection: &Rejection) -> bool {
             | Limit::Keys
             | Limit::KeysPerTransaction
             | Limit::ExaminedKeys
+            | Limit::ExtendedHistory
             | Limit::KeysPerLease
             | Limit::LockDelays
             | Limit::HistoryDepths

@@ -1,4 +1,4 @@
-//! Streams a snapshot of the whole state, for backups.
+//! Streams a snapshot of the whole state, for backups, and records their time.
 
 use std::{sync::Arc, time::Duration};
 
@@ -6,16 +6,16 @@ use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use quorate_consensus::{Capture, SnapshotPieces, Stopping};
 use quorate_model::{
-    ClusterAction, Consistency, NamespaceName, Permission, ServiceAction, ServiceKey, ServiceName,
+    ClusterAction, Consistency, FeatureLevel, NamespaceName, Permission, ServiceAction, ServiceKey, ServiceName,
     keys::{KeyAction, KeyPermission},
 };
-use quorate_state::State;
+use quorate_state::{Command, RecordedUse, State};
 use tokio::{
     sync::{OwnedSemaphorePermit, mpsc},
     time::timeout,
 };
 
-use crate::{CallerRegistry, Error, Header, TaskPolicy, WithHeader, deadline::Deadline};
+use crate::{CallerRegistry, Error, Header, TaskPolicy, WithHeader, deadline::Deadline, route::Retry};
 
 /// Pieces that are created in advance: enough to keep a connection busy.
 const PIECES_AHEAD: usize = 4;
@@ -73,6 +73,25 @@ impl CallerRegistry {
             for_keys,
         };
         Ok(WithHeader { header, value })
+    }
+
+    /// Records that the caller has just stored a snapshot. The end of a stream does not show that.
+    #[boxed]
+    pub async fn record_backup(&self, time_left: Duration) -> Result<Header, Error> {
+        let deadline = self.shared.deadline(time_left);
+        for permission in PERMISSIONS {
+            self.authorize_read(permission, Consistency::Stale, &deadline).await?;
+        }
+        self.check_level(FeatureLevel::BACKUP_TIME, &deadline).await?;
+        let command = Command::RecordUse(RecordedUse::Backup(self.shared.clock.wall_ms())).encode();
+        let command = command.map_err(|error| Error::Internal {
+            problem: error.to_string(),
+        })?;
+        self.shared
+            .route
+            .propose(command.into(), Retry::Idempotent, &deadline)
+            .await?;
+        Ok(self.header(&self.shared.reader.current_view()))
     }
 
     /// Captures the state after a linearizable barrier, with its header.

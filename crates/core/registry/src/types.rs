@@ -267,6 +267,8 @@ pub struct NodeStatus {
     pub read_only: Option<String>,
     /// The free space on the disk of its data; absent if it has no disk.
     pub free_disk_bytes: Option<u64>,
+    /// The milliseconds since the last backup, if one is recorded.
+    pub backup_age_ms: Option<u64>,
     /// The status of leases.
     pub leases: LeaseStatus,
     /// The status of watches.
@@ -310,6 +312,7 @@ impl NodeStatus {
             instances: 0,
             read_only: None,
             free_disk_bytes: None,
+            backup_age_ms: None,
             leases: LeaseStatus::default(),
             watches: HubStatus::default(),
             process: None,

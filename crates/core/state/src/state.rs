@@ -123,6 +123,7 @@ pub struct State {
     feature_level: FeatureLevel,
     /// See [`State::client_bound`]; 0 until it is recorded.
     client_bound_s: u32,
+    last_backup_ms: Option<u64>,
     /// This and the mirrors are the records of feature level 4 about clients.
     uses_xds: bool,
     mirrors: OrdSet<quorate_model::RecordedMirror>,
@@ -275,6 +276,7 @@ impl State {
         self.bootstrap(Cluster { id, epoch, base }, MemberId::FIRST);
         self.applied = LogIndex::ZERO;
         self.wall_ms = 0;
+        self.set_last_backup(None);
         self.break_all_locks();
         self
     }

@@ -122,6 +122,9 @@ pub struct StatusResponse {
     /// The zones that have voters, ordered by name.
     #[prost(message, repeated, tag = "21")]
     pub zones: ::prost::alloc::vec::Vec<ZoneSurvival>,
+    /// Milliseconds since the last `RecordBackup` in this cluster; absent if there was none.
+    #[prost(uint64, optional, tag = "22")]
+    pub backup_age_ms: ::core::option::Option<u64>,
 }
 /// Whether the cluster survives the loss of a zone.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -556,6 +559,16 @@ pub mod save_snapshot_response {
         #[prost(bytes, tag = "2")]
         Piece(::prost::alloc::vec::Vec<u8>),
     }
+}
+/// See `Cluster.RecordBackup`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecordBackupRequest {}
+/// See `Cluster.RecordBackup`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecordBackupResponse {
+    /// Response header.
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::super::registry::v1::ResponseHeader>,
 }
 /// The current raft role of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -1079,6 +1092,32 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("quorate.cluster.v1.Cluster", "SaveSnapshot"));
             self.inner.server_streaming(req, path, codec).await
         }
+        /// Records that the caller has just stored a snapshot, for `backup_age_ms` in the status. Needs `cluster-read` and
+        /// `read */*`, and feature level 5.
+        pub async fn record_backup(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RecordBackupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RecordBackupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.cluster.v1.Cluster/RecordBackup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.cluster.v1.Cluster", "RecordBackup"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -1223,6 +1262,15 @@ pub mod cluster_server {
             request: tonic::Request<super::SaveSnapshotRequest>,
         ) -> std::result::Result<
             tonic::Response<Self::SaveSnapshotStream>,
+            tonic::Status,
+        >;
+        /// Records that the caller has just stored a snapshot, for `backup_age_ms` in the status. Needs `cluster-read` and
+        /// `read */*`, and feature level 5.
+        async fn record_backup(
+            &self,
+            request: tonic::Request<super::RecordBackupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RecordBackupResponse>,
             tonic::Status,
         >;
     }
@@ -1926,6 +1974,51 @@ pub mod cluster_server {
                     };
                     Box::pin(fut)
                 }
+                "/quorate.cluster.v1.Cluster/RecordBackup" => {
+                    #[allow(non_camel_case_types)]
+                    struct RecordBackupSvc<T: Cluster>(pub Arc<T>);
+                    impl<
+                        T: Cluster,
+                    > tonic::server::UnaryService<super::RecordBackupRequest>
+                    for RecordBackupSvc<T> {
+                        type Response = super::RecordBackupResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RecordBackupRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::record_backup(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RecordBackupSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 _ => {
                     Box::pin(async move {
                         let mut response = http::Response::new(
@@ -2201,8 +2294,8 @@ pub struct Override {
     /// The revision at which it was last set.
     #[prost(uint64, tag = "4")]
     pub revision: u64,
-    /// The time at which it was set, in milliseconds since the Unix epoch, by the clock of the member that received the
-    /// request. For display only.
+    /// The time at which it was set, in milliseconds since the Unix epoch, by the median clock of the voters. For display
+    /// only.
     #[prost(uint64, tag = "5")]
     pub set_at_ms: u64,
     /// Milliseconds of log time until it expires, counted from the state that was read. Log time stands still while there
@@ -3636,7 +3729,7 @@ pub struct Token {
     /// When it expires, in wall-clock milliseconds since the Unix epoch; absent if never.
     #[prost(uint64, optional, tag = "5")]
     pub expires_at_ms: ::core::option::Option<u64>,
-    /// Whether it has expired, by the clock of the responding member.
+    /// Whether it has expired, by the median clock of the voters.
     #[prost(bool, tag = "6")]
     pub expired: bool,
     /// The last request or open stream with it at any member, in wall-clock milliseconds since the Unix epoch. Absent if
@@ -4904,7 +4997,7 @@ pub struct ListCallersResponse {
     /// member are missing. It can also contain earlier lookups.
     #[prost(uint64, optional, tag = "4")]
     pub observed_ms: ::core::option::Option<u64>,
-    /// The beginning of that time, in milliseconds since the Unix epoch, by the clock of the responding member.
+    /// The beginning of that time, in milliseconds since the Unix epoch, by the median clock of the voters.
     #[prost(uint64, optional, tag = "5")]
     pub since_ms: ::core::option::Option<u64>,
     /// The time for which each member has complete records, ordered by id.
@@ -4927,7 +5020,7 @@ pub struct MemberObservation {
     /// are missing.
     #[prost(uint64, optional, tag = "3")]
     pub observed_ms: ::core::option::Option<u64>,
-    /// The beginning of that time, in milliseconds since the Unix epoch, by the clock of the responding member.
+    /// The beginning of that time, in milliseconds since the Unix epoch, by the median clock of the voters.
     #[prost(uint64, optional, tag = "4")]
     pub since_ms: ::core::option::Option<u64>,
     /// Whether the member has dropped records, which has shortened that time.
@@ -4964,7 +5057,7 @@ pub struct Caller {
     /// Milliseconds since the last lookup, or since the end of the last watch; 0 while it is watching.
     #[prost(uint64, tag = "9")]
     pub idle_ms: u64,
-    /// The same time in milliseconds since the Unix epoch, by the clock of the responding member.
+    /// The same time in milliseconds since the Unix epoch, by the median clock of the voters.
     #[prost(uint64, tag = "10")]
     pub last_lookup_at_ms: u64,
     /// Whether it has an open watch, xDS subscription or blocking query.

@@ -236,6 +236,12 @@ pub struct HealthReport {
     /// For how long its oldest committed entry has been waiting for its state machine.
     #[prost(uint32, tag = "13")]
     pub apply_wait_ms: u32,
+    /// Free bytes on the disk of its data directory; absent if the data is in memory.
+    #[prost(uint64, optional, tag = "14")]
+    pub free_disk_bytes: ::core::option::Option<u64>,
+    /// What its disk is short of.
+    #[prost(enumeration = "DiskShortage", tag = "15")]
+    pub disk_shortage: i32,
 }
 /// The last hand-over of leadership.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -474,11 +480,8 @@ pub struct NotLeader {
     pub leader_id: ::core::option::Option<u64>,
 }
 /// See `Forward.ReadIndex`.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadIndexRequest {
-    /// Why the disk of the sender must not be filled further, if it is nearly full; empty otherwise.
-    #[prost(string, tag = "1")]
-    pub short_of_disk: ::prost::alloc::string::String,
     /// The vote that the sender holds. If it is for this leader, the sender counts towards the quorum, which may save
     /// requests to other members.
     #[prost(message, optional, tag = "2")]
@@ -487,9 +490,6 @@ pub struct ReadIndexRequest {
     /// does not count towards the quorum.
     #[prost(uint64, tag = "3")]
     pub last_log_index: u64,
-    /// Free bytes on the disk of the sender's data directory; absent if the data is in memory.
-    #[prost(uint64, optional, tag = "4")]
-    pub free_disk_bytes: ::core::option::Option<u64>,
     /// No client waits for the response, so the leader may confirm the index with its next regular heartbeat.
     #[prost(bool, tag = "5")]
     pub background: bool,
@@ -504,14 +504,11 @@ pub struct ReadIndexResponse {
 /// Nested message and enum types in `ReadIndexResponse`.
 pub mod read_index_response {
     /// A confirmed index.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Confirmed {
         /// The log index.
         #[prost(uint64, tag = "1")]
         pub log_index: u64,
-        /// Why the cluster rejects writes that add data; empty if it accepts them.
-        #[prost(string, tag = "2")]
-        pub read_only: ::prost::alloc::string::String,
     }
     /// The result.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
@@ -1249,6 +1246,39 @@ pub mod list_callers_response {
         /// Milliseconds since the last lookup; absent while the caller is watching.
         #[prost(uint64, optional, tag = "10")]
         pub idle_ms: ::core::option::Option<u64>,
+    }
+}
+/// What a disk is short of.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum DiskShortage {
+    /// Nothing.
+    Unspecified = 0,
+    /// Bytes.
+    Bytes = 1,
+    /// Inodes.
+    Inodes = 2,
+}
+impl DiskShortage {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "DISK_SHORTAGE_UNSPECIFIED",
+            Self::Bytes => "DISK_SHORTAGE_BYTES",
+            Self::Inodes => "DISK_SHORTAGE_INODES",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "DISK_SHORTAGE_UNSPECIFIED" => Some(Self::Unspecified),
+            "DISK_SHORTAGE_BYTES" => Some(Self::Bytes),
+            "DISK_SHORTAGE_INODES" => Some(Self::Inodes),
+            _ => None,
+        }
     }
 }
 /// Generated client implementations.

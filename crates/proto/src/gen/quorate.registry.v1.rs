@@ -107,8 +107,8 @@ pub struct Instance {
     /// The revision of its last change.
     #[prost(uint64, tag = "16")]
     pub modify_revision: u64,
-    /// The time at which the registration started, in milliseconds since the Unix epoch, by the clock of the member that
-    /// received it. For display only.
+    /// The time at which the registration started, in milliseconds since the Unix epoch, by the median clock of the
+    /// voters. For display only.
     #[prost(uint64, tag = "17")]
     pub registered_at_ms: u64,
     /// The run of the owner that registered it; 0 if not specified.
@@ -3145,7 +3145,7 @@ pub struct Lease {
     /// The TTL in milliseconds.
     #[prost(uint64, tag = "4")]
     pub ttl_ms: u64,
-    /// The time of the grant, in milliseconds since the Unix epoch, by the clock of the member that received the request.
+    /// The time of the grant, in milliseconds since the Unix epoch, by the median clock of the voters.
     /// For display only.
     #[prost(uint64, tag = "5")]
     pub granted_at_ms: u64,
@@ -4972,6 +4972,9 @@ pub struct WriteKeysResponse {
     /// The number of keys that a rollback has deleted. Absent for other writes, and below feature level 4.
     #[prost(uint32, optional, tag = "7")]
     pub deleted: ::core::option::Option<u32>,
+    /// If keys were changed in several steps: the revision before the first, to which a rollback undoes all of them.
+    #[prost(uint64, optional, tag = "8")]
+    pub revision_before: ::core::option::Option<u64>,
 }
 /// See `Keys.GetKey`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5111,6 +5114,9 @@ pub struct DeleteKeyRequest {
     /// Waits until all members and watchers have the change.
     #[prost(message, optional, tag = "9")]
     pub propagate: ::core::option::Option<Propagate>,
+    /// Fails with LIMIT_EXCEEDED, and deletes nothing, if the history cannot keep the key for a rollback.
+    #[prost(bool, tag = "10")]
+    pub undoable: bool,
 }
 /// See `Keys.DeletePrefix`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5133,6 +5139,9 @@ pub struct DeletePrefixRequest {
     /// Waits until all members and watchers have the change.
     #[prost(message, optional, tag = "6")]
     pub propagate: ::core::option::Option<Propagate>,
+    /// Fails with LIMIT_EXCEEDED, and deletes nothing, if the history cannot keep all keys for a rollback.
+    #[prost(bool, tag = "7")]
+    pub undoable: bool,
 }
 /// See `Keys.Transact`. The request has at most 1 MiB, and changes at most 10,000 keys.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5158,6 +5167,9 @@ pub struct TransactRequest {
     /// Waits until all members and watchers have the changes.
     #[prost(message, optional, tag = "7")]
     pub propagate: ::core::option::Option<Propagate>,
+    /// Fails with LIMIT_EXCEEDED, and changes nothing, if the history cannot keep what the deletions and rollbacks remove.
+    #[prost(bool, tag = "8")]
+    pub undoable: bool,
 }
 /// Nested message and enum types in `TransactRequest`.
 pub mod transact_request {
@@ -5370,6 +5382,9 @@ pub struct RollbackRequest {
     /// Accepts the empty prefix, which means all keys of the namespace.
     #[prost(bool, tag = "8")]
     pub any_prefix: bool,
+    /// Fails with LIMIT_EXCEEDED, and changes nothing, if the history cannot keep the current values for another rollback.
+    #[prost(bool, tag = "9")]
+    pub undoable: bool,
 }
 /// See `Keys.PreviewRollback`. It has either a key or a prefix.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -81,7 +81,7 @@ pub struct WriteKeys {
     pub transaction: TransactionParts,
     /// Whether its only operation, on a prefix, may take several log entries.
     pub in_steps: bool,
-    /// Whether it is refused if no rollback could undo its deletions.
+    /// Whether it is refused if no rollback could undo its deletions and rollbacks.
     pub undoable: bool,
     /// The key that identifies repetitions.
     pub key: Option<RequestKey>,
@@ -191,8 +191,9 @@ impl WriteKeys {
     /// A write of one operation. `rest` has the other fields.
     fn single(operation: WireOperation, rest: pb::TransactRequest) -> Result<Self, InvalidField> {
         let mut write = Self::try_from(rest)?;
-        write.transaction.operations.push(operation.try_into()?);
-        write.in_steps = true;
+        let operation = Operation::try_from(operation)?;
+        write.in_steps = operation.range().is_prefix();
+        write.transaction.operations.push(operation);
         Ok(write)
     }
 
@@ -318,7 +319,7 @@ impl TryFrom<pb::RollbackRequest> for WriteKeys {
 
     fn try_from(message: pb::RollbackRequest) -> Result<Self, InvalidField> {
         let (key, prefix, revision, any_prefix) = (message.key, message.prefix, message.revision, message.any_prefix);
-        let rest = rest!(message: namespace, comment, request_key, propagate);
+        let rest = rest!(message: namespace, comment, request_key, propagate, undoable);
         Self::single(
             WireOperation::Rollback(wire::RollbackTo {
                 key,

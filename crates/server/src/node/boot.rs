@@ -92,7 +92,8 @@ pub(super) async fn boot(
     let consensus = start_raft(&config, (identity, run_id), &disk, &connector, &clock, &runtimes).await?;
     start_log_retention(consensus.clone(), &tasks.peers);
     // Before the first report to other members, which may give this one a vote.
-    consensus.report_disk(super::disk::space::measure(&disk.handle, reserve).await.unwrap_or_default());
+    let space = super::disk::space::measure(&disk.handle, reserve).await;
+    consensus.report_disk(space.unwrap_or_default());
     let instances = InstanceClient::new(probing.clone(), consensus.clock());
     let registry = start_registry(&consensus, &connector, &mut *random, probing, process, tasks);
     if let Some(timeline) = &disk.timeline {

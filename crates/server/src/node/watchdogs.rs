@@ -15,7 +15,13 @@ use crate::{config::DiskReserve, node::disk::space::DiskMonitor};
 const WRITER_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Starts the watchdogs of `disk`.
-pub(super) fn start(disk: &OpenDisk, consensus: &Consensus, clock: Arc<dyn Clock>, reserve: DiskReserve, tasks: &Tasks) {
+pub(super) fn start(
+    disk: &OpenDisk,
+    consensus: &Consensus,
+    clock: Arc<dyn Clock>,
+    reserve: DiskReserve,
+    tasks: &Tasks,
+) {
     let watchdog = Watchdog::new(disk.log.clone(), clock);
     tasks.spawn("log-watchdog", TaskPolicy::Expendable, check_writer(watchdog));
     if let Some(monitor) = DiskMonitor::new(disk, reserve, consensus.clone()) {

@@ -97,6 +97,7 @@ async fn over_10_000_keys_are_deleted_and_restored_in_steps() {
         (steps[0].1.len(), steps[1].1.len(), steps[1].0),
         (10_000, 10, deleted.revision)
     );
+    assert_eq!(deleted.revision_before, Some(steps[0].0 - 1));
     drop(watch);
 
     assert_eq!(store.rollback(rollback("many/", before)).await.unwrap().changed, COUNT);

@@ -1,14 +1,16 @@
-//! `key rollback` and `key purge`.
+//! `key rollback` and `key purge`, and the advice for writes that remove values.
 
-use quorate_client::{ClusterResponse, Reason, keys::Written};
+use std::time::Duration;
+
+use quorate_client::{ClusterResponse, Error, Reason, keys::Written};
 use quorate_model::{
     Revision,
-    keys::{KeyName, KeyRange},
+    keys::{KeyName, KeyRange, limits::CHANGES_MAX},
 };
 
-use super::{Context, print_written, writer};
+use super::{Context, print_written, with_options};
 use crate::{
-    args::KeyRollbackArgs,
+    args::{KeyRollbackArgs, PropagateArgs},
     failure::Failure,
     output::{self, KeyChange, RollbackPreviewView},
 };
@@ -16,8 +18,34 @@ use crate::{
 /// The skipped keys that a warning names: about one screen.
 const NAMED_MAX: usize = 20;
 
+/// The least time for a rollback in steps, which the usual timeout would interrupt.
+const STEPS_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// Sends a deletion or a rollback, and says how to complete or undo one that takes several steps.
+pub(super) async fn send_removal(
+    context: &Context,
+    wait: &PropagateArgs,
+    is_prefix: bool,
+    write: impl Future<Output = Result<ClusterResponse<Written>, Error>>,
+) -> Result<ClusterResponse<Written>, Failure> {
+    let response = context.send_write(wait, write).await.inspect_err(|failure| {
+        if is_prefix && matches!(failure, Failure::OutcomeUnknown(_)) {
+            output::print_message(format_args!(
+                "only a part of the keys may have changed: repeat the command"
+            ));
+        }
+    })?;
+    if let Some(before) = response.value.revision_before {
+        output::print_message(format_args!(
+            "this took several revisions: to undo it, roll back to {before}"
+        ));
+    }
+    Ok(response)
+}
+
 pub(super) async fn rollback(context: &Context, args: &KeyRollbackArgs) -> Result<(), Failure> {
-    let (keys, range) = (writer(context, &args.write), args.keys.written_range()?);
+    let mut keys = context.keys();
+    let range = args.keys.written_range()?;
     let needs_check = range.is_prefix() && !range.as_str().ends_with('/') && !args.any_prefix;
     if args.dry_run {
         let response = context.send(keys.preview_rollback(range.clone(), args.to)).await?;
@@ -30,14 +58,21 @@ pub(super) async fn rollback(context: &Context, args: &KeyRollbackArgs) -> Resul
         return context.print(&RollbackPreviewView::from(&response));
     }
     // Afterwards, the history may no longer reach back to the revision.
-    let skipped = if range.is_prefix() {
+    let (skipped, is_large) = if range.is_prefix() {
         check_prefix(context, &range, args.to, needs_check).await?
     } else {
-        Vec::new()
+        (Vec::new(), false)
     };
-    let response = context
-        .send_write(&args.write.wait, keys.rollback(range.clone(), args.to))
-        .await?;
+    if is_large {
+        let builder = context.builder.clone().discover(false);
+        let client = builder.deadline(context.timeout.max(STEPS_TIMEOUT)).build();
+        keys = client
+            .map_err(|error| context.failure(&error))?
+            .keys(context.namespace.clone());
+    }
+    let keys = with_options(keys, &args.write).undoable(!args.permanent);
+    let write = keys.rollback(range.clone(), args.to);
+    let response = send_removal(context, &args.write.wait, range.is_prefix(), write).await?;
     if range.is_prefix() && response.value.skipped > 0 {
         warn_of_skipped(&skipped, response.value.skipped as usize);
     }
@@ -57,20 +92,21 @@ pub(super) async fn purge(context: &Context, range: KeyRange) -> Result<(), Fail
     print_written(context, &response, KeyChange::Purged)
 }
 
-/// Refuses a prefix whose final slash seems forgotten, if that makes a difference. Returns the keys to be skipped.
+/// Refuses a prefix whose final slash seems forgotten, if that makes a difference. Returns the keys to be skipped,
+/// and whether the rollback takes several steps.
 async fn check_prefix(
     context: &Context,
     range: &KeyRange,
     to: Revision,
     needs_check: bool,
-) -> Result<Vec<KeyName>, Failure> {
+) -> Result<(Vec<KeyName>, bool), Failure> {
     match context.keys().preview_rollback(range.clone(), to).await {
         Ok(preview) if needs_check && preview.value.neighbours > 0 => {
             Err(Failure::Usage(format!("nothing was done: {}", ambiguity(range))))
         }
-        Ok(preview) => Ok(preview.value.skipped_keys),
+        Ok(preview) => Ok((preview.value.skipped_keys, preview.value.changed as usize > CHANGES_MAX)),
         Err(error) if needs_check && error.reason() != Some(Reason::Unimplemented) => Err(context.failure(&error)),
-        Err(_) => Ok(Vec::new()),
+        Err(error) => Ok((Vec::new(), matches!(error, Error::Deadline { .. }))),
     }
 }
 

@@ -27,7 +27,11 @@ const LEADER_CAUSES: [LeaderCause; 12] = [
 ];
 
 /// The numbers on disk, which leave room for more causes of leaders.
-const EXCHANGE_CAUSES: [(usize, ExchangeCause); 3] = [(128, ExchangeCause::Silent), (129, ExchangeCause::Spread), (130, ExchangeCause::LowDisk)];
+const EXCHANGE_CAUSES: [(usize, ExchangeCause); 3] = [
+    (128, ExchangeCause::Silent),
+    (129, ExchangeCause::Spread),
+    (130, ExchangeCause::LowDisk),
+];
 
 /// Returns no bytes if there is no cause.
 pub(crate) fn encode_cause(cause: Option<Cause>) -> Bytes {

@@ -208,7 +208,11 @@ fn spare_or_zone_selects_the_fourth_format() {
 
 #[test]
 fn bytes_of_exchange_causes_are_golden() {
-    for (exchange, number) in [(ExchangeCause::Silent, 128), (ExchangeCause::Spread, 129), (ExchangeCause::LowDisk, 130)] {
+    for (exchange, number) in [
+        (ExchangeCause::Silent, 128),
+        (ExchangeCause::Spread, 129),
+        (ExchangeCause::LowDisk, 130),
+    ] {
         let cause = Some(Cause::from(exchange));
         assert_eq!(encode_cause(cause)[..3], [1, 1, number]);
         assert_eq!(decode_cause(&encode_cause(cause)).unwrap(), cause);

@@ -6,7 +6,7 @@
 use quorate_model::MemberId;
 
 use super::Consensus;
-use crate::{health::DiskSpace, status::Member};
+use crate::health::DiskSpace;
 
 impl Consensus {
     /// Records the space on the disk of this member. The end of a shortage resumes snapshots.
@@ -23,13 +23,6 @@ impl Consensus {
             return Some(self.health.disk_space());
         }
         Some(self.health.report_of(member)?.space)
-    }
-
-    /// Adds the free bytes that the members have reported.
-    pub fn fill_free_disk_bytes(&self, members: &mut [Member]) {
-        for member in members {
-            member.free_disk_bytes = self.disk_space(member.id).and_then(|space| space.free_bytes);
-        }
     }
 
     /// Returns why the cluster rejects commands that make the state grow; `None` if it accepts them.

@@ -164,10 +164,7 @@ impl Consensus {
     /// able to decode each command, from any sender. Commands that make the state grow are rejected while the cluster
     /// is read-only.
     async fn check(&self, command: &Bytes, deadline: Instant) -> Result<(), ProposeError> {
-        if command.len() <= LOG_ENTRY_LEN_MAX
-            && self.read_only_reason().is_none()
-            && Command::is_readable(command)
-        {
+        if command.len() <= LOG_ENTRY_LEN_MAX && self.read_only_reason().is_none() && Command::is_readable(command) {
             return Ok(());
         }
         let decoded = Command::decode_authorized(command);

@@ -106,7 +106,10 @@ fn voter_without_disk_space_hands_over_and_stops_writes_only_if_a_quorum_needs_i
     let mut topology = cluster(3, Down, &[]);
     report(&mut topology, 1).space.shortage = Some(Shortage::Bytes);
     assert_eq!(successor(&topology), Some((2, Reason::LowDisk)));
-    assert_eq!(messages(&topology), ["n1 is short of disk space, and counts as a failed voter"]);
+    assert_eq!(
+        messages(&topology),
+        ["n1 is short of disk space, and counts as a failed voter"]
+    );
     assert!(!topology.is_read_only());
 
     report(&mut topology, 2).space.shortage = Some(Shortage::Inodes);

@@ -313,9 +313,7 @@ impl pb::forward_server::Forward for PeerService {
             .consensus
             .read_index_locally(requester, request.background, READ_INDEX_TIMEOUT);
         let result = match confirming.await {
-            Ok(index) => Result::Confirmed(Confirmed {
-                log_index: index.get(),
-            }),
+            Ok(index) => Result::Confirmed(Confirmed { log_index: index.get() }),
             Err(ReadIndexError::NotLeader(leader)) => Result::NotLeader(not_leader(leader)),
             Err(ReadIndexError::Unconfirmed(problem)) => Result::Unconfirmed(problem),
         };

@@ -90,9 +90,9 @@ async fn end_of_a_shortage_resumes_snapshots_at_once() {
     let applied = |id: u64| cluster.node(id).view().applied();
     assert!(applied(away) < applied(leader));
 
-    cluster.node(away).report_disk(Some("the disk is full".to_owned()));
+    cluster.node(away).report_disk(crate::read_only::space(true));
     cluster.nodes[&away].disk.set_free_bytes(1 << 30);
-    cluster.node(away).report_disk(None);
+    cluster.node(away).report_disk(crate::read_only::space(false));
     tokio::time::sleep(BRIEFLY).await;
     assert_eq!(applied(away), applied(leader));
 }

@@ -1,6 +1,6 @@
-//! While a voter is short of disk, the cluster rejects commands that make the state grow, from any member.
+//! While no majority has disk space, the cluster rejects commands that make the state grow, from any member.
 
-use quorate_consensus::{ProposeError, Retention};
+use quorate_consensus::{DiskSpace, ProposeError, Retention, Shortage};
 use quorate_model::{JoinNonce, LeaseId, LeaseTtl, MemberId, RemoveAfter, RequestKey, Sequence};
 use quorate_state::{Command, Mutation, Outcome};
 
@@ -22,49 +22,66 @@ async fn propose(cluster: &Cluster, via: u64, leader: u64, command: &Command) ->
     proposed.await.map(drop)
 }
 
-/// Reports the disk of `id` to its leader, as a member does with every read index.
-async fn report(cluster: &Cluster, id: u64, reason: Option<&str>) {
-    cluster.node(id).report_disk(reason.map(ToOwned::to_owned));
-    cluster.read_index(id).await;
+pub(crate) fn space(is_short: bool) -> DiskSpace {
+    DiskSpace {
+        free_bytes: Some(1),
+        shortage: is_short.then_some(Shortage::Bytes),
+    }
+}
+
+/// Three members that exchange their reports, and their leader.
+async fn start() -> (Cluster, u64) {
+    let mut cluster = Cluster::of(3, Retention::default()).await;
+    let leader = cluster.leader().await;
+    cluster.start_leader_failover(leader).await;
+    (cluster, leader)
+}
+
+/// Reports the disks of these members, and waits until all members have drawn their conclusion.
+async fn report(cluster: &Cluster, ids: &[u64], is_short: bool) {
+    for id in ids {
+        cluster.node(*id).report_disk(space(is_short));
+    }
+    eventually("the same conclusion on all members", || {
+        let mut nodes = (1..=3).map(|id| cluster.node(id));
+        nodes
+            .all(|node| node.read_only_reason().is_some() == is_short)
+            .then_some(())
+    })
+    .await;
+}
+
+fn followers(leader: u64) -> Vec<u64> {
+    (1..=3).filter(|id| *id != leader).collect()
 }
 
 #[tokio::test]
-async fn commands_that_make_the_state_grow_are_rejected_while_a_voter_is_short_of_disk() {
-    let cluster = Cluster::without_elections(3).await;
-    let leader = cluster.leader().await;
-    let short = (1..=3).find(|id| *id != leader).unwrap();
+async fn commands_that_make_the_state_grow_are_rejected_while_no_majority_has_disk_space() {
+    let (cluster, leader) = start().await;
+    let short = followers(leader);
     propose(&cluster, leader, leader, &long_register("web-1"))
         .await
         .unwrap();
-    report(&cluster, short, Some("there is too little space")).await;
+    report(&cluster, &short, true).await;
     for via in 1..=3 {
         let refused = propose(&cluster, via, leader, &long_register("web-2")).await;
         let Err(ProposeError::ReadOnly(reason)) = refused else {
             panic!("{refused:?}")
         };
-        assert_eq!(reason, format!("on member {short}, there is too little space"));
+        assert!(
+            reason.starts_with(&format!("member {} is short of disk", short[0])),
+            "{reason}"
+        );
     }
-    propose(&cluster, short, leader, &deregister("web-1")).await.unwrap();
+    propose(&cluster, short[0], leader, &deregister("web-1")).await.unwrap();
     // A new node may have to replace the member that is short of disk.
     let nonce = JoinNonce::new(7);
     let allocate = Command::AllocateMember { nonce };
-    propose(&cluster, short, leader, &allocate).await.unwrap();
-    // Every member learns the reason with its next read index.
-    for id in 1..=3 {
-        let node = cluster.node(id);
-        cluster.read_index(id).await;
-        assert!(
-            node.read_only_reason().is_some(),
-            "member {id} does not report read-only"
-        );
-    }
-    report(&cluster, short, None).await;
-    propose(&cluster, short, leader, &long_register("web-2")).await.unwrap();
-    for id in 1..=3 {
-        let node = cluster.node(id);
-        cluster.read_index(id).await;
-        assert_eq!(node.read_only_reason(), None);
-    }
+    propose(&cluster, short[0], leader, &allocate).await.unwrap();
+    report(&cluster, &short[..1], false).await;
+    propose(&cluster, short[1], leader, &long_register("web-2"))
+        .await
+        .unwrap();
 }
 
 /// The registration as a write with a request key.
@@ -81,10 +98,9 @@ fn with_request_key(register: Command, lease: LeaseId, sequence: u64) -> Command
 }
 
 #[tokio::test]
-async fn repeated_write_returns_its_retained_outcome_while_a_voter_is_short_of_disk() {
-    let cluster = Cluster::without_elections(3).await;
-    let leader = cluster.leader().await;
-    let short = (1..=3).find(|id| *id != leader).unwrap();
+async fn repeated_write_returns_its_retained_outcome_in_a_read_only_cluster() {
+    let (cluster, leader) = start().await;
+    let short = followers(leader)[0];
     let propose_via_short_member = async |command: &Command| {
         let leader = leader.try_into().unwrap();
         let proposed = cluster.node(short).propose(leader, command.encode().unwrap(), DEADLINE);
@@ -102,7 +118,7 @@ async fn repeated_write_returns_its_retained_outcome_while_a_voter_is_short_of_d
     };
     let write = with_request_key(long_register("web-1"), id, 1);
     let first = propose_via_short_member(&write).await.unwrap();
-    report(&cluster, short, Some("there is too little space")).await;
+    report(&cluster, &followers(leader), true).await;
     assert_eq!(propose_via_short_member(&write).await, Ok(first));
     assert!(matches!(
         propose_via_short_member(&grant(1)).await,
@@ -115,22 +131,16 @@ async fn repeated_write_returns_its_retained_outcome_while_a_voter_is_short_of_d
 }
 
 #[tokio::test]
-async fn leader_short_of_disk_rejects_writes_before_and_after_a_transfer() {
-    let cluster = Cluster::of(3, Retention::default()).await;
-    let leader = cluster.leader().await;
-    cluster
-        .node(leader)
-        .report_disk(Some("there is too little space".to_owned()));
-    let refused = propose(&cluster, leader, leader, &long_register("web-1")).await;
-    assert!(matches!(refused, Err(ProposeError::ReadOnly(_))), "{refused:?}");
-    cluster.node(leader).step_down(DEADLINE).await;
-    let new = cluster.leader().await;
-    assert_ne!(new, leader);
-    eventually("member that follows the new leader", || {
-        (cluster.node(leader).leader().map(MemberId::get) == Some(new)).then_some(())
+async fn leader_short_of_disk_hands_over_and_writes_continue() {
+    let (cluster, short) = start().await;
+    cluster.node(short).report_disk(space(true));
+    let new = eventually("another leader", || {
+        cluster
+            .node(short)
+            .leader()
+            .map(MemberId::get)
+            .filter(|id| *id != short)
     })
     .await;
-    report(&cluster, leader, Some("there is too little space")).await;
-    let refused = propose(&cluster, new, new, &long_register("web-1")).await;
-    assert!(matches!(refused, Err(ProposeError::ReadOnly(_))), "{refused:?}");
+    propose(&cluster, short, new, &long_register("web-1")).await.unwrap();
 }

@@ -202,6 +202,7 @@ impl CallerRegistry {
             consensus,
             reader,
             readiness,
+            clock,
             lessor,
             usage,
             security,
@@ -240,6 +241,9 @@ impl CallerRegistry {
             members,
             read_only: consensus.read_only_reason(),
             free_disk_bytes: consensus.disk_space(own).and_then(|space| space.free_bytes),
+            backup_age_ms: state
+                .last_backup_ms()
+                .map(|at_ms| clock.wall_ms().saturating_sub(at_ms)),
             leases: lessor.status(),
             watches: consensus.hub().status(),
             process: usage(),

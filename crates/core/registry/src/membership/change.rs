@@ -147,7 +147,9 @@ impl Membership {
             leader: self.own_id(),
             silence_max: 2 * self.consensus.timing().election_max,
             unlinked: ids.clone().filter(|id| !self.consensus.is_linked_with(*id)).collect(),
-            disks: ids.filter_map(|id| Some((id, self.consensus.disk_space(id)?))).collect(),
+            disks: ids
+                .filter_map(|id| Some((id, self.consensus.disk_space(id)?)))
+                .collect(),
         }
     }
 

@@ -130,7 +130,7 @@ impl MembershipRules<'_> {
                 Decision::NotFound(old)
             };
         };
-        if let Some(reason) = self.unready_reason(new_member) {
+        if let Some(reason) = self.unfit_reason(new_member) {
             return Decision::NotYet(reason);
         }
         let mut voters = self.voters();
@@ -142,9 +142,6 @@ impl MembershipRules<'_> {
             ));
         }
         if is_voter(old_member) {
-            if let Some(reason) = self.unfit_reason(new_member) {
-                return Decision::NotYet(reason);
-            }
             voters.retain(|voter| *voter != old && *voter != new);
             voters.push(new);
         }

@@ -1,6 +1,8 @@
 //! Tests of the decisions about joining nodes.
 
-use quorate_consensus::{Member, MemberInfo, MemberRole, TargetRole};
+use std::collections::BTreeMap;
+
+use quorate_consensus::{DiskSpace, Member, MemberInfo, MemberRole, Status, TargetRole};
 use quorate_model::{FeatureLevel, limits};
 
 use super::{
@@ -312,7 +314,7 @@ fn spare_cannot_claim_a_reservation() {
     assert!(problem.contains("is not a spare"), "{problem}");
 }
 
-pub(super) fn disks_with_space(status: &Status) -> std::collections::BTreeMap<MemberId, quorate_consensus::DiskSpace> {
+pub(super) fn disks_with_space(status: &Status) -> BTreeMap<MemberId, DiskSpace> {
     let members = status.members.iter();
-    members.map(|it| (it.id, quorate_consensus::DiskSpace::default())).collect()
+    members.map(|it| (it.id, DiskSpace::default())).collect()
 }

@@ -79,7 +79,7 @@ impl Shared {
             kind: ProblemKind::ReadOnly,
             member: None,
             message: format!("the cluster is read-only: {reason}"),
-            advice: "free space on such a disk, or enlarge it".to_owned(),
+            advice: "free space on such a disk, or start the voters that are down".to_owned(),
         }));
         if status.audit.as_ref().is_some_and(|audit| audit.is_failing) {
             let advice = "check the free space and the permissions of `audit_file`";

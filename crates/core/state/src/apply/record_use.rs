@@ -1,4 +1,4 @@
-//! `RecordUse`: records the kinds of client that writes have to wait for, and late commits.
+//! `RecordUse`: records the kinds of client that writes have to wait for, late commits, and backups.
 
 use quorate_model::RecordedMirror;
 
@@ -15,6 +15,8 @@ pub enum RecordedUse {
     Mirror(RecordedMirror, bool),
     /// Entries since this wall-clock time were committed late. It changes no state, and becomes an event.
     LateCommit(u64),
+    /// A client has stored a snapshot at this wall-clock time.
+    Backup(u64),
 }
 
 pub(super) fn apply(state: &mut State, used: &RecordedUse) -> (Outcome, Vec<Event>) {
@@ -23,6 +25,7 @@ pub(super) fn apply(state: &mut State, used: &RecordedUse) -> (Outcome, Vec<Even
         RecordedUse::Xds => _ = state.record_xds_use(),
         RecordedUse::Mirror(mirror, exists) => _ = state.record_mirror(mirror, *exists),
         RecordedUse::LateCommit(_) => {}
+        RecordedUse::Backup(at_ms) => state.set_last_backup(Some(*at_ms)),
     }
     (Outcome::UseRecorded, Vec::new())
 }

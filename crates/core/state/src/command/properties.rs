@@ -122,6 +122,7 @@ impl Command {
             Self::EndLeases(_) => access().at(FeatureLevel::TOKEN_SHARES),
             Self::LapseRestoredLeases { .. } => member().affecting_others().at(FeatureLevel::LAST_RESORT),
             Self::RecordUse(crate::RecordedUse::ClientBound(_)) => member().at(FeatureLevel::CLIENT_BOUND),
+            Self::RecordUse(crate::RecordedUse::Backup(_)) => member().at(FeatureLevel::BACKUP_TIME),
             Self::RecordUse(_) => member().at(FeatureLevel::TRAFFIC),
             Self::FailDeniedChecks(..) => member().affecting_others().at(FeatureLevel::TOKEN_SHARES),
             Self::ExpireOverrides | Self::LapseLeases { .. } | Self::PassTime => member().affecting_others(),

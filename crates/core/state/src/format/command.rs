@@ -140,6 +140,8 @@ pub(crate) enum CommandV1 {
     /// In seconds.
     RecordClientBound(u32),
     LapseRestoredLeases(LeadershipV1, Vec<(u64, u64)>),
+    /// Milliseconds since the Unix epoch.
+    RecordBackup(u64),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -289,6 +291,7 @@ impl TryFrom<CommandV1> for Command {
             CommandV1::ReviveLeases { by, leases } => parse_revival(by.try_into()?, leases),
             CommandV1::LapseRestoredLeases(by, leases) => parse_restored_lapse(by.try_into()?, leases),
             CommandV1::RecordClientBound(seconds) => Self::RecordUse(crate::RecordedUse::ClientBound(seconds)),
+            CommandV1::RecordBackup(at_ms) => Self::RecordUse(crate::RecordedUse::Backup(at_ms)),
             CommandV1::RecordXdsUse => Self::RecordUse(crate::RecordedUse::Xds),
             CommandV1::RecordMirrorUse(mirror, exists) => mirror.into_command(exists)?,
             CommandV1::RecordLateCommit(from_ms) => Self::RecordUse(crate::RecordedUse::LateCommit(from_ms)),

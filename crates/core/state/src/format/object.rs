@@ -128,6 +128,8 @@ pub(crate) enum ObjectV1 {
     ProbeFailure(super::failed_probes::FailureV1),
     /// In seconds.
     ClientBound(u32),
+    /// Milliseconds since the Unix epoch.
+    LastBackup(u64),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -211,6 +213,7 @@ pub(crate) enum Object {
     XdsUse,
     MirrorUse(quorate_model::RecordedMirror),
     ClientBound(u32),
+    LastBackup(u64),
     Quota(KeyPattern, QuotaLimits),
     Query(quorate_model::prepared_query::StoredQuery),
 }
@@ -415,6 +418,7 @@ impl TryFrom<ObjectV1> for Object {
             ObjectV1::Quota(quota) => quota.parse(Self::Quota)?,
             ObjectV1::XdsUse => Self::XdsUse,
             ObjectV1::ClientBound(seconds) => Self::ClientBound(seconds),
+            ObjectV1::LastBackup(at_ms) => Self::LastBackup(at_ms),
             ObjectV1::MirrorUse(mirror) => Self::MirrorUse(mirror.parse()?),
             ObjectV1::WallTime(ms) => Self::WallTime(ms),
             ObjectV1::Deadlines(deadlines) => deadlines.parse()?,

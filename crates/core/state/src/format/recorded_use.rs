@@ -48,6 +48,7 @@ impl From<&RecordedUse> for CommandV1 {
     fn from(used: &RecordedUse) -> Self {
         match used {
             RecordedUse::ClientBound(seconds) => Self::RecordClientBound(*seconds),
+            RecordedUse::Backup(at_ms) => Self::RecordBackup(*at_ms),
             RecordedUse::Xds => Self::RecordXdsUse,
             RecordedUse::Mirror(mirror, exists) => Self::RecordMirrorUse(mirror.into(), *exists),
             RecordedUse::LateCommit(from_ms) => Self::RecordLateCommit(*from_ms),

@@ -1,10 +1,13 @@
-//! What a rollback does with a key, and which deletions it can undo.
+//! What a rollback does with a key, and which writes it can undo.
 
 use std::sync::Arc;
 
 use quorate_model::{
-    Revision,
-    keys::{Comment, HistoryDepth, Key, KeyEntry, KeyName, KeyScope, PackedEntry, Stamp, limits::DELETIONS_MAX},
+    NamespaceName, Revision,
+    keys::{
+        Comment, HistoryDepth, Key, KeyEntry, KeyName, KeyScope, Operation, PackedEntry, Stamp,
+        limits::{DELETIONS_MAX, KEYS_MAX},
+    },
 };
 
 use super::{KeyRejection, KeyStore, PastVersion};
@@ -51,16 +54,12 @@ pub(super) fn has_lock_flags(entry: &KeyEntry) -> bool {
 }
 
 impl State {
-    /// Whether a rollback could restore the keys of these scopes, apart from held ones, if the next entry deleted them.
-    /// It deletes them in this copy of the state, which takes as long as the real deletion.
-    pub fn can_undo_deletion(mut self, scopes: &[KeyScope]) -> bool {
-        let entries = scopes.iter().flat_map(|scope| self.keys().list(scope, None));
-        let entries: Vec<PackedEntry> = entries.take(DELETIONS_MAX + 1).cloned().collect();
-        if entries.len() > DELETIONS_MAX {
+    /// Whether the history could keep the values that these deletions and rollbacks of the next entry would remove, apart
+    /// from those of held keys. It deletes them in this copy of the state, which takes as long as the real write.
+    pub fn can_undo(mut self, namespace: &NamespaceName, operations: &[Operation]) -> bool {
+        let Some(keys) = self.keys().removed_by(namespace, operations) else {
             return false;
-        }
-        let free = entries.iter().filter(|entry| entry.holder().is_none());
-        let keys: Vec<Key> = free.map(PackedEntry::key).collect();
+        };
         let before = self.revision();
         let next = Revision::new(before.get().saturating_add(1));
         let stamp = Stamp::new(next, None, None, Comment::default());
@@ -73,11 +72,40 @@ impl State {
         while self.keys().exceeds_history_limits() {
             self.enforce_history_limits();
         }
-        keys.iter().all(|key| matches!(self.keys().get_at(key, before), PastVersion::Known(Some(_))))
+        keys.iter()
+            .all(|key| matches!(self.keys().get_at(key, before), PastVersion::Known(Some(_))))
     }
 }
 
 impl KeyStore {
+    /// The keys whose values the deletions and rollbacks among `operations` remove; none if there are too many to keep.
+    fn removed_by(&self, namespace: &NamespaceName, operations: &[Operation]) -> Option<Vec<Key>> {
+        let mut keys = Vec::new();
+        let mut examined = 0;
+        for operation in operations {
+            let scope = KeyScope::new(namespace.clone(), operation.range());
+            let to = if let Operation::Rollback { to, .. } = operation {
+                Some(*to)
+            } else if matches!(operation, Operation::Delete(_)) {
+                None
+            } else {
+                continue;
+            };
+            for entry in self.list(&scope, None).map(PackedEntry::unpack) {
+                let is_removed = to.map_or(entry.holder.is_none(), |to| {
+                    let undo = self.undo((&scope, to), &entry.key, Some(&entry));
+                    matches!(undo, Ok(Undo::Write(_) | Undo::Delete))
+                });
+                keys.extend(is_removed.then(|| entry.key.clone()));
+                examined += 1;
+                if keys.len() > DELETIONS_MAX || examined > KEYS_MAX {
+                    return None;
+                }
+            }
+        }
+        Some(keys)
+    }
+
     /// Decides what the rollback of a scope does with one of its keys, which has the entry `current`.
     pub(crate) fn undo(
         &self,

@@ -74,7 +74,13 @@ impl State {
     }
 
     /// Writes or deletes a key, and records which lease holds it.
-    pub(crate) fn write_key(&mut self, key: &Key, entry: Option<Arc<KeyEntry>>, stamp: &Stamp, ceiling: Option<u64>) -> Event {
+    pub(crate) fn write_key(
+        &mut self,
+        key: &Key,
+        entry: Option<Arc<KeyEntry>>,
+        stamp: &Stamp,
+        ceiling: Option<u64>,
+    ) -> Event {
         let stored = self.keys.get(key).cloned();
         self.observe_key(key, stored.as_ref(), entry.as_deref(), stamp);
         if !self.quotas.is_empty() {

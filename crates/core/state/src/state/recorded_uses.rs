@@ -1,4 +1,4 @@
-//! The kinds of client that the cluster has had.
+//! The kinds of client that the cluster has had, and its last backup.
 
 use super::State;
 use crate::format::ObjectV1;
@@ -24,6 +24,20 @@ impl State {
             self.add_to_hash(&ObjectV1::ClientBound(seconds));
         }
         seconds > before
+    }
+
+    /// The wall-clock time of the last backup of this cluster.
+    pub fn last_backup_ms(&self) -> Option<u64> {
+        self.last_backup_ms
+    }
+
+    pub(crate) fn set_last_backup(&mut self, at_ms: Option<u64>) {
+        if let Some(old) = std::mem::replace(&mut self.last_backup_ms, at_ms) {
+            self.remove_from_hash(&ObjectV1::LastBackup(old));
+        }
+        if let Some(new) = at_ms {
+            self.add_to_hash(&ObjectV1::LastBackup(new));
+        }
     }
 
     /// Returns whether the state has changed.

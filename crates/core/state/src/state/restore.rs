@@ -72,6 +72,7 @@ impl State {
             .chain(self.uses_xds.then_some(ObjectV1::XdsUse))
             .chain(mirrors.map(|mirror| ObjectV1::MirrorUse((&mirror).into())))
             .chain((self.client_bound_s > 0).then_some(ObjectV1::ClientBound(self.client_bound_s)))
+            .chain(self.last_backup_ms.map(ObjectV1::LastBackup))
             .chain(self.wall_ms().map(ObjectV1::WallTime))
             .chain(self.keys.clone().into_objects())
     }
@@ -109,6 +110,7 @@ impl State {
             + usize::from(self.uses_xds)
             + self.mirrors.len()
             + usize::from(self.client_bound_s > 0)
+            + usize::from(self.last_backup_ms.is_some())
             + usize::from(self.wall_ms > 0)
             + self.keys.object_count()
     }
@@ -177,6 +179,7 @@ impl State {
                     && self.client_bound_s == 0
                     && self.raise_client_bound(seconds)
             }
+            Object::LastBackup(at_ms) => self.restore_last_backup(at_ms),
             Object::Keys(object) => self.restore_key_object(object),
             Object::Deadlines(check, deadlines) => self.restore_deadlines(&check, deadlines),
             Object::Lease(record) => self.bootstrapped.is_some() && self.restore_lease(record),
@@ -298,6 +301,14 @@ impl State {
             && self.check_deadlines.get(check) == Deadlines::default();
         if is_valid {
             self.put_deadlines(check, deadlines);
+        }
+        is_valid
+    }
+
+    fn restore_last_backup(&mut self, at_ms: u64) -> bool {
+        let is_valid = self.feature_level >= FeatureLevel::BACKUP_TIME && self.last_backup_ms.is_none();
+        if is_valid {
+            self.set_last_backup(Some(at_ms));
         }
         is_valid
     }

@@ -178,6 +178,16 @@ impl cluster_server::Cluster for ClusterService {
         }))
     }
 
+    async fn record_backup(
+        &self,
+        request: Request<pb::RecordBackupRequest>,
+    ) -> Result<Response<pb::RecordBackupResponse>, Status> {
+        let (registry, pb::RecordBackupRequest {}, time_left) = accept(request);
+        let header = registry.record_backup(time_left).await.map_err(error::status)?;
+        let header = Some(response::header(header));
+        Ok(Response::new(pb::RecordBackupResponse { header }))
+    }
+
     type SaveSnapshotStream = snapshot::Messages;
 
     async fn save_snapshot(
@@ -207,6 +217,7 @@ fn status_response(result: WithHeader<NodeStatus>) -> pb::StatusResponse {
         instances: status.instances as u64,
         read_only: status.read_only.unwrap_or_default(),
         free_disk_bytes: status.free_disk_bytes,
+        backup_age_ms: status.backup_age_ms,
         members: status.members.iter().map(members::member).collect(),
         leases: status.has_details.then(|| leases(&status.leases)),
         watches: status.has_details.then(|| watches(&status.watches)),

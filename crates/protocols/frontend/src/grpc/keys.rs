@@ -4,7 +4,10 @@ pub(super) mod watch;
 
 use futures::stream::Empty;
 use quorate_gateway::Call;
-use quorate_model::keys::{KeyEntry, StoreSize};
+use quorate_model::{
+    Revision,
+    keys::{KeyEntry, StoreSize},
+};
 use quorate_proto::{
     convert::{FieldContext as _, InvalidField},
     registry::{self as pb, keys_server},
@@ -175,13 +178,23 @@ async fn execute(call: &Call, write: WriteKeys) -> Written {
     let time_left = call.time_left();
     let wait = PropagationWait::new(call, write.propagate);
     let scope = write.propagate.map(|_| WrittenScope::from(&write.transaction));
-    let result = (call.registry()).write_keys(write.transaction, write.key, write.in_steps, time_left);
-    let result = result.await.map_err(status)?;
+    let registry = call.registry();
+    let result = if write.in_steps {
+        registry
+            .write_prefix(write.transaction, write.key, &|| call.next_step())
+            .await
+    } else {
+        let result = registry.write_keys(write.transaction, write.key, time_left).await;
+        result.map(|result| (result, None))
+    };
+    let (result, before) = result.map_err(status)?;
     let propagation = match scope {
         Some(scope) => wait.finish(scope, &result.header).await,
         None => None,
     };
-    Ok(written(result, propagation))
+    let mut response = written(result, propagation);
+    response.get_mut().revision_before = before.map(Revision::get);
+    Ok(response)
 }
 
 pub(super) fn written(
@@ -196,6 +209,7 @@ pub(super) fn written(
         deleted: value.deleted,
         token: value.token.get(),
         propagation,
+        revision_before: None,
     })
 }
 

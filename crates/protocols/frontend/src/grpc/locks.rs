@@ -39,7 +39,7 @@ impl locks_server::Locks for LocksService {
         let acquire = AcquireLock::try_from(message)?;
         let (registry, until) = (call.registry(), Instant::now() + acquire.wait);
         loop {
-            let attempt = registry.write_keys(acquire.transaction.clone(), None, false, call.next_step());
+            let attempt = registry.write_keys(acquire.transaction.clone(), None, call.next_step());
             let refusal = match attempt.await {
                 Ok(acquired) => return Ok(written(acquired, None)),
                 Err(refusal) => refusal,

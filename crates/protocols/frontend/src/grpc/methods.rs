@@ -115,6 +115,7 @@ const CLUSTER: &[Method] = methods! {
     Cluster.GetUpgrade          one    Unary  CLUSTER_READ   Reads;
     Cluster.FinishUpgrade       one    Unary  CLUSTER_MANAGE Changes;
     Cluster.SaveSnapshot        stream Stream CLUSTER_READ   Reads;
+    Cluster.RecordBackup        one    Unary  CLUSTER_READ   Changes;
     Operator.ListOverrides      one    Unary  TOKEN          Reads;
     Operator.SetOverride        one    Unary  OPERATE        Changes;
     Operator.ClearOverride      one    Unary  OPERATE        Changes;

@@ -139,7 +139,7 @@ const GOVERNANCE: [Route; 6] = [
     get("/v1/service-metrics", "cluster.v1.Governance/ListServiceMetrics"),
 ];
 
-const CLUSTER: [Route; 21] = [
+const CLUSTER: [Route; 22] = [
     get("/v1/status", "cluster.v1.Cluster/Status"),
     get("/v1/members", "cluster.v1.Cluster/ListMembers"),
     post("/v1/members", "cluster.v1.Cluster/AddMember"),
@@ -154,6 +154,7 @@ const CLUSTER: [Route; 21] = [
     get("/v1/upgrade", "cluster.v1.Cluster/GetUpgrade"),
     post("/v1/upgrade/finish", "cluster.v1.Cluster/FinishUpgrade"),
     get("/v1/snapshot", "cluster.v1.Cluster/SaveSnapshot").kind(Kind::File),
+    post("/v1/snapshot/stored", "cluster.v1.Cluster/RecordBackup"),
     get("/v1/xds/clients", "cluster.v1.Xds/ListXdsClients"),
     get("/v1/origins", "cluster.v1.Mirrors/ListOrigins"),
     get("/v1/origins/{origin}/copies", "cluster.v1.Mirrors/ListCopies"),

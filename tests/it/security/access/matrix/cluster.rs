@@ -266,6 +266,13 @@ pub(super) fn cluster_rows(objects: &Objects, unused: MemberAddresses) -> Vec<Ro
             cl::SaveSnapshotRequest {},
         ),
         row(
+            "cluster.v1.Cluster/RecordBackup",
+            &["cluster-read", "read */*"],
+            ".......x",
+            responds(),
+            cl::RecordBackupRequest {},
+        ),
+        row(
             "cluster.v1.Cluster/AddMember",
             manage,
             ".......x",

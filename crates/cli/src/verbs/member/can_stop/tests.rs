@@ -118,4 +118,3 @@ fn bad_link_outside_the_remaining_quorum_does_not_prevent_a_stop() {
     assert_eq!(reasons(3, |it| break_link(it, 1)), "");
     assert_eq!(reasons(3, |it| break_link(it, 4)), "");
 }
-

@@ -51,7 +51,7 @@ fn rules(status: &Status) -> MembershipRules<'_> {
         leader: id(1),
         silence_max: SILENCE_MAX,
         unlinked: Vec::new(),
-        disks: crate::membership::tests::disks_with_space(status),
+        disks: tests::disks_with_space(status),
     }
 }
 
@@ -283,7 +283,6 @@ fn member_without_known_disk_space_gets_neither_a_vote_nor_the_leadership() {
     assert_reason(&rules.promote(id(4)), &["member 4 is short of inodes"]);
     assert_reason(&rules.replace(id(3), id(4)), &["member 4 is short of inodes"]);
     assert_reason(&rules.cannot_lead(id(2)).unwrap(), &["member 2 is short of inodes"]);
-    assert!(matches!(rules.replace(id(5), id(4)), Decision::Apply(_)));
     assert!(matches!(rules.replace(id(2), id(5)), Decision::Apply(_)));
     rules.disks.remove(&id(5));
     assert_reason(&rules.promote(id(5)), &["member 5 has not reported"]);

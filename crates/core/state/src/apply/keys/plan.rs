@@ -7,7 +7,10 @@ use std::{
 
 use quorate_model::{
     LeaseId,
-    keys::{HistoryDepth, Key, KeyEntry, KeyHolder, KeyScope, KeyVersion, PackedEntry, Stamp, Value, limits::{CHANGES_MAX, EXTENDED_HISTORY_LEN_MAX, KEYS_MAX}},
+    keys::{
+        HistoryDepth, Key, KeyEntry, KeyHolder, KeyScope, KeyVersion, PackedEntry, Stamp, Value,
+        limits::{CHANGES_MAX, EXTENDED_HISTORY_LEN_MAX, KEYS_MAX},
+    },
 };
 
 use crate::{Event, KeyRejection, LeaseRecord, Limit, Rejection, State, StrictLease, TransactionOutcome, keys::Delay};
@@ -158,7 +161,7 @@ impl Plan {
     }
 
     /// Reduces a rollback that fits the store as a whole to its next step. Changes that free space come first, so that
-    /// each step fits too.
+    /// no step exceeds a limit that holds before and after the rollback.
     pub(super) fn reduce_to_step(&mut self, state: &State) -> Result<(), Rejection> {
         if self.writes.len() <= CHANGES_MAX {
             return Ok(());
@@ -177,7 +180,9 @@ impl Plan {
             }
         }
         if history_len > EXTENDED_HISTORY_LEN_MAX {
-            return Err(Limit::ExtendedHistory.into());
+            return Err(Rejection::LimitExceeded {
+                limit: Limit::ExtendedHistory,
+            });
         }
         self.writes = shrinking.into_iter().chain(growing).take(CHANGES_MAX).collect();
         let deleted = self.writes.values().filter(|entry| entry.is_none()).count();

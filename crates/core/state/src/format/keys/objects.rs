@@ -65,7 +65,10 @@ pub(crate) enum KeyObjectV1 {
     /// The namespace, the name, the end in milliseconds, the lease and the token.
     DelayOfToken(Text, Text, u64, Option<u64>, u64),
     /// From feature level 5 on.
-    Extension { len_max: u64, until_ms: u64 },
+    Extension {
+        len_max: u64,
+        until_ms: u64,
+    },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -157,6 +160,7 @@ impl KeyObjectV1 {
             | Self::Gap { .. }
             | Self::Delay { .. }
             | Self::DelayOfToken(..)
+            | Self::Extension { .. }
             | Self::Mark { .. } => {}
         }
         if let Some(value) = self.value_mut().filter(|_| !pieces.is_empty()) {

@@ -3,7 +3,7 @@
 use quorate_model::{
     FeatureLevel, NamespaceName, Revision,
     keys::{
-        KeyScope, Value,
+        KeyScope, Operation, Value,
         limits::{CHANGES_MAX, HISTORY_LEN_MAX, VALUE_LEN_MAX},
     },
 };
@@ -22,7 +22,11 @@ fn write_all(store: &mut Store, start: &str, count: usize, len: usize) -> Revisi
     let value = Value::new(vec![b'x'; len]).unwrap();
     let names: Vec<_> = (0..count).map(|number| name(&format!("{start}{number:06}"))).collect();
     for names in names.chunks((VALUE_LEN_MAX / len).min(1_000)) {
-        store.run(names.iter().fold(transaction(), |all, it| all.put(it.clone(), value.clone())));
+        store.run(
+            names
+                .iter()
+                .fold(transaction(), |all, it| all.put(it.clone(), value.clone())),
+        );
     }
     store.state.revision()
 }
@@ -44,7 +48,10 @@ fn interrupted_rollback_keeps_its_versions_beyond_the_depth_and_the_size_of_the_
     write_all(&mut store, "a/", COUNT, 2);
     write_all(&mut store, "a/0-", 130, VALUE_LEN_MAX);
     let first = first_step(&mut store, "a/", good).unwrap();
-    assert_eq!((first.changed as usize, first.deleted, first.has_more), (CHANGES_MAX, Some(130), true));
+    assert_eq!(
+        (first.changed as usize, first.deleted, first.has_more),
+        (CHANGES_MAX, Some(130), true)
+    );
     assert!(store.state.keys().counts().history_bytes > HISTORY_LEN_MAX);
 
     for text in ["1", "2"] {
@@ -55,7 +62,7 @@ fn interrupted_rollback_keeps_its_versions_beyond_the_depth_and_the_size_of_the_
     assert_eq!((rest.changed, rest.has_more), (230, false));
     let all = scope("a/");
     let lens: Vec<usize> = store.state.keys().list(&all, None).map(|it| it.value().len()).collect();
-    assert_eq!(lens, [1; COUNT]);
+    assert_eq!(lens, vec![1; COUNT]);
 
     store.now_ms += 3_600_000;
     store.put("other", "3");
@@ -88,13 +95,19 @@ fn rollback_in_steps_is_refused_unless_its_result_fits_the_store() {
 }
 
 #[test]
-fn deletion_can_be_undone_only_if_its_share_of_the_history_keeps_all_values() {
+fn deletion_or_rollback_can_be_undone_only_if_its_share_of_the_history_keeps_all_values() {
     let mut store = Store::at_level(FeatureLevel::UNDO);
-    let can_undo = |store: &Store, start| store.state.clone().can_undo_deletion(&[scope(start)]);
-    write_all(&mut store, "a/", 100, VALUE_LEN_MAX);
+    let keeps = |store: &Store, operation| store.state.clone().can_undo(&NamespaceName::default(), &[operation]);
+    let can_undo = |store: &Store, start| keeps(store, Operation::Delete(prefix(start).into()));
+    let empty = store.state.revision();
+    let first = write_all(&mut store, "a/", 100, VALUE_LEN_MAX);
     write_all(&mut store, "b/", 40, VALUE_LEN_MAX);
     assert!(can_undo(&store, "a/"));
     assert!(!can_undo(&store, ""));
+    for (to, expected) in [(first, true), (empty, false)] {
+        let range = prefix("").into();
+        assert_eq!(keeps(&store, Operation::Rollback { range, to }), expected);
+    }
     store.run(transaction().delete(prefix("b/")));
     assert!(!can_undo(&store, "a/"), "50 MiB beside 20 MiB");
     assert!(can_undo(&store, "a/00000"));

@@ -58,6 +58,7 @@ fn status() -> WithHeader<NodeStatus> {
         instances: 33,
         members: Vec::new(),
         read_only: None,
+        backup_age_ms: None,
         free_disk_bytes: None,
         leases,
         watches,
