@@ -12,4 +12,4 @@ mod readiness;
 mod rejoin;
 mod removal;
 mod replace;
-mod spares;
+pub(crate) mod spares;

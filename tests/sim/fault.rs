@@ -99,11 +99,8 @@ pub(crate) enum FaultEnd {
     RestoreLatency(Vec<(String, String)>),
     /// Syncs return to their normal duration.
     FastDisk,
-    /// The disk has space again, when the cluster has become read-only.
-    FreeDisk {
-        /// When the node has noticed the full disk.
-        noticed_at: Duration,
-    },
+    /// The disk has space again.
+    FreeDisk,
     /// The node has exited after a failed sync, loses unsynced data, and is restarted.
     Failed {
         /// Whether a random part of the unsynced data survives.

@@ -28,8 +28,6 @@ struct Reports {
     /// Number of hashes that could be compared between two members.
     compared: u64,
     problems: BTreeSet<String>,
-    /// Whether a member has reported that the cluster is read-only.
-    read_only: bool,
     /// Increases of the time that each host does not count towards leases, and when they were reported.
     uncounted: BTreeMap<usize, Vec<(Duration, Duration)>>,
     /// When a report showed that a host has reset leases to their full TTL, or has restarted, which may hide a reset.
@@ -81,11 +79,6 @@ impl StatusMonitor {
             .map(|(host, _)| *host)
     }
 
-    /// Whether a member has reported that the cluster is read-only since the last call.
-    pub(crate) fn take_read_only(&self) -> bool {
-        std::mem::take(&mut self.lock().read_only)
-    }
-
     /// Time that the members did not count towards leases since `since`.
     pub(crate) fn lapse_allowance(&self, since: Duration) -> LapseAllowance {
         let reports = self.lock();
@@ -127,7 +120,6 @@ impl Reports {
             self.problems.insert(problem);
         }
         *highest = term.max(*highest);
-        self.read_only |= response.value.read_only.is_some();
         self.compare(member, &response);
         self.record_lessor(host, now, &response.value);
         self.latest_status.insert(host, (now, response));

@@ -547,7 +547,7 @@ async fn agent_in_a_read_only_cluster_reports_results_and_withdraws_outdated_ins
     member.restart();
     member.wait_ready().await;
     eventually(SETTLED_WITHIN, "the cluster is read-only", async || {
-        ensure(member.log().contains("low disk space"), member.log())
+        ensure(member.log().contains("is short of disk space"), member.log())
     })
     .await;
     write_service(&directory, "web", 0, "exit 2", ("1s", "30s"));

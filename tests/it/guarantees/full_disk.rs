@@ -1,4 +1,5 @@
-//! A full disk: the cluster becomes read-only, loses nothing, and recovers when there is space again.
+//! A full disk: the cluster becomes read-only if its quorum needs that disk, loses nothing, and recovers when there is
+//! space again.
 
 use std::{fs, os::unix::fs::symlink, time::Duration};
 
@@ -9,6 +10,8 @@ use quorate_tests::{
     service, skip,
 };
 use tokio::task::JoinSet;
+
+use crate::members::spares::restart_without_space;
 
 const MIB: u64 = 1 << 20;
 
@@ -40,6 +43,10 @@ async fn full_disk_makes_the_cluster_read_only_and_loses_nothing() {
         Err(problem) => return skip(&format!("no file system can be mounted: {problem}")),
     };
     let cluster = start(&volume).await;
+    // Otherwise, the other two would be a majority with space.
+    let other = cluster.member(3);
+    restart_without_space(other);
+    other.wait_ready().await;
     let victim = cluster.member(VICTIM);
     let ballast = victim.data().join("ballast");
     wait_for_ballast(victim).await;
@@ -113,19 +120,28 @@ async fn full_disk_makes_the_cluster_read_only_and_loses_nothing() {
 
 #[tokio::test]
 #[ignore = "long: power"]
-async fn only_the_voter_with_the_full_disk_can_stop() {
+async fn leader_with_a_full_disk_hands_over_stops_no_write_and_alone_can_stop() {
     let volume = match Volume::mount(VOLUME_MIB) {
         Ok(volume) => volume,
         Err(problem) => return skip(&format!("no file system can be mounted: {problem}")),
     };
     let cluster = start(&volume).await;
     wait_for_ballast(cluster.member(VICTIM)).await;
+    let victim = cluster.member(VICTIM);
+    let id = victim.id().to_string();
+    cluster.run_ok(&["transfer-leader", "--to", &id]).await;
     volume.fill("most", (FLOOR_MIB - 8) * MIB);
-    wait_until_read_only(&cluster).await;
-    let victim = cluster.member(VICTIM).id().to_string();
-    cluster.run_ok(&["member", "can-stop", &victim, "--wait"]).await;
+    victim
+        .wait_until("follows", SETTLED_WITHIN, |it| {
+            it.header.leader.as_ref().is_some_and(|it| it.id != victim.id())
+        })
+        .await;
+    let mut registered = Vec::new();
+    assert_growth_is_accepted(&cluster, &mut registered).await;
+    cluster.run_ok(&["member", "can-stop", &id, "--wait"]).await;
     let refused = cluster.run(&["member", "can-stop", "1"]).await.exited_with(1);
-    refused.assert_stderr_line(&["the cluster is read-only"]);
+    refused.assert_stderr_line(&["is short of disk space"]);
+    assert_instances(&cluster, &registered).await;
 }
 
 async fn wait_for_ballast(member: &Member) {

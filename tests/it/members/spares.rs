@@ -176,17 +176,39 @@ async fn status_names_the_full_disk_of_a_spare_and_the_blocked_replacement() {
     let mut cluster = Cluster::start_with(3, &configuration(SHORT_DELAY)).await;
     join(&mut cluster, &["--spare"]).await;
     let spare = cluster.member(4);
-    let (original, mut full) = (spare.environment(), spare.environment());
-    full.variables
-        .push(("QUORATE_MIN_FREE_DISK_BYTES".to_owned(), "1000000GB".into()));
-    spare.set_environment(full);
-    spare.restart();
-    wait_for_disk_problem(&cluster, "spare-not-ready").await;
+    let original = spare.environment();
+    restart_without_space(spare);
+    wait_for_disk_problem(&cluster, "low-disk").await;
     cluster.member(3).kill();
     wait_for_disk_problem(&cluster, "exchange-blocked").await;
     spare.set_environment(original);
     spare.restart();
     wait_for_voters(&cluster, "the spare takes the vote", |it| it == [1, 2, 4]).await;
+}
+
+#[tokio::test]
+#[ignore = "long: spares"]
+async fn voter_without_disk_space_loses_its_vote_and_gets_none_until_it_has_space() {
+    let mut cluster = Cluster::start_with(3, &configuration(SHORT_DELAY)).await;
+    join(&mut cluster, &["--spare"]).await;
+    let voter = cluster.member(3);
+    let original = voter.environment();
+    restart_without_space(voter);
+    wait_for_voters(&cluster, "the spare takes the vote", |it| it == [1, 2, 4]).await;
+    let refused = cluster.run(&["member", "promote", "3"]).await.exited_with(1);
+    refused.assert_stderr_line(&["is short of disk space"]);
+    voter.set_environment(original);
+    voter.restart();
+    voter.wait_until("is ready", SETTLED_WITHIN, |it| it.value.ready).await;
+    cluster.run_ok(&["member", "promote", "3"]).await;
+}
+
+pub(crate) fn restart_without_space(member: &Member) {
+    let mut full = member.environment();
+    full.variables
+        .push(("QUORATE_MIN_FREE_DISK_BYTES".to_owned(), "1000000GB".into()));
+    member.set_environment(full);
+    member.restart();
 }
 
 #[tokio::test]

@@ -167,16 +167,10 @@ impl Simulation<'_> {
     fn fill_disk(&mut self) -> Option<ActiveFault> {
         let host = self.victim(FaultKind::FullDisk)?;
         self.past.shortened.push(host);
-        self.statuses.take_read_only();
         self.hosts[host].disk.set_free_bytes(0);
-        Some(ActiveFault {
-            kind: FaultKind::FullDisk,
-            hosts: vec![host],
-            until: None,
-            end: FaultEnd::FreeDisk {
-                noticed_at: self.sim.elapsed() + Duration::from_secs(3),
-            },
-        })
+        self.count(FaultKind::FullDisk);
+        // The longer ones outlast the hand-over of a leader.
+        Some(self.active(FaultKind::FullDisk, vec![host], 1_000..8_000, FaultEnd::FreeDisk))
     }
 
     fn pause_zone(&mut self) -> Option<ActiveFault> {

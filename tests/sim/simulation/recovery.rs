@@ -58,11 +58,6 @@ impl Simulation<'_> {
                 matches!(ended, Some(Err(_)))
             }
             FaultEnd::Stopped => ended.is_some(),
-            FaultEnd::FreeDisk { noticed_at } => {
-                // A member that needs a snapshot may not know the address of the leader, and cannot report its disk.
-                let is_cut_off = self.sim.elapsed() >= *noticed_at && host.is_some_and(|it| self.needs_snapshot(it));
-                self.statuses.take_read_only() || is_cut_off
-            }
             FaultEnd::Done(completion) => completion.is_done(),
             FaultEnd::Replaced { by } => self.votes(*by) == Some(true),
             FaultEnd::LearnerJoined { host } => self.votes(*host) == Some(false),
@@ -76,6 +71,7 @@ impl Simulation<'_> {
             }
             // These end after a fixed time.
             FaultEnd::Start
+            | FaultEnd::FreeDisk
             | FaultEnd::Resume
             | FaultEnd::Repair(_)
             | FaultEnd::Release(_)
@@ -155,8 +151,7 @@ impl Simulation<'_> {
                 links.iter().for_each(restore);
             }
             FaultEnd::FastDisk => self.set_sync_times(&hosts, None),
-            FaultEnd::FreeDisk { .. } => {
-                self.count(kind);
+            FaultEnd::FreeDisk => {
                 for host in &hosts {
                     self.hosts[*host].disk.set_free_bytes(FREE_BYTES);
                 }

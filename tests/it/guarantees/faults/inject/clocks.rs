@@ -1,4 +1,4 @@
-//! Wrong wall clocks affect only the times that are displayed.
+//! One wrong wall clock is named in the status, and affects nothing else.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -27,8 +27,8 @@ const STEPS: [(&str, bool); 5] = [
     (CORRECT, false),
 ];
 
-/// An offset of a year exceeds this time, and that of a correct clock does not.
-const MOST_OF_A_YEAR: Duration = Duration::from_hours(300 * 24);
+/// More than a registration and a read take.
+const DISTANCE_MAX: Duration = Duration::from_secs(600);
 
 /// Runs a member with a wrong wall clock, in these [`STEPS`].
 pub(super) async fn set_wrong_clock(testbed: &Testbed, load: &Load, rng: &mut SmallRng) -> String {
@@ -44,13 +44,14 @@ pub(super) async fn set_wrong_clock(testbed: &Testbed, load: &Load, rng: &mut Sm
         if restarts {
             restart_in(member, clock.environment()).await;
         }
-        wait_for_displayed_time(&session, offset).await;
+        wait_until_named(member, offset).await;
+        wait_for_correct_time(&session).await;
         load.wait_for_acknowledged(WRITES_MIN, WRITES_TIMEOUT).await;
     }
     session.close().await.expect("the session lasts until it is closed");
     restart_in(member, ProcessEnvironment::default()).await;
     let offsets = STEPS.map(|(offset, _)| offset).join(", ");
-    format!("member {number} showed the time with {offsets}")
+    format!("member {number} had a clock with {offsets}")
 }
 
 async fn restart_in(member: &Member, environment: ProcessEnvironment) {
@@ -59,10 +60,32 @@ async fn restart_in(member: &Member, environment: ProcessEnvironment) {
     member.wait_ready().await;
 }
 
-/// Waits until the member displays the registration time of a new instance with this offset.
-async fn wait_for_displayed_time(session: &Session, offset: &str) {
+async fn wait_until_named(member: &Member, offset: &str) {
+    eventually(EFFECT_TIMEOUT, &format!("the status shows {offset}"), async || {
+        let status = member
+            .client()
+            .status_report()
+            .await
+            .map_err(|error| error.to_string())?;
+        let problems = status.value.problems;
+        let has = |text| {
+            problems
+                .iter()
+                .any(|it| it.kind == "wrong-clock" && it.message.contains(text))
+        };
+        let expected = (offset == AHEAD, offset == BEHIND);
+        ensure(
+            (has("days ahead"), has("days behind")) == expected,
+            format!("{problems:?}"),
+        )
+    })
+    .await;
+}
+
+/// Waits until the member stores the real time for a new instance.
+async fn wait_for_correct_time(session: &Session) {
     let (service, id) = (service(SERVICE), id("shown"));
-    eventually(EFFECT_TIMEOUT, &format!("the time is off by {offset}"), async || {
+    eventually(EFFECT_TIMEOUT, "the time is correct", async || {
         let failed = |error: quorate_client::Error| error.to_string();
         // An existing registration would keep its time.
         session.deregister(&service, &id, None).await.map_err(failed)?;
@@ -71,10 +94,8 @@ async fn wait_for_displayed_time(session: &Session, offset: &str) {
         let found = session.client().get_instance(&service, &id).await.map_err(failed)?;
         let shown = UNIX_EPOCH + Duration::from_millis(found.value.registered_at_ms());
         let now = now();
-        let ahead = shown.duration_since(now).is_ok_and(|off| off > MOST_OF_A_YEAR);
-        let behind = now.duration_since(shown).is_ok_and(|off| off > MOST_OF_A_YEAR);
-        let expected = (offset == AHEAD, offset == BEHIND);
-        ensure((ahead, behind) == expected, format!("{shown:?} at {now:?}"))
+        let distance = shown.duration_since(now).unwrap_or_else(|earlier| earlier.duration());
+        ensure(distance < DISTANCE_MAX, format!("{shown:?} at {now:?}"))
     })
     .await;
 }
