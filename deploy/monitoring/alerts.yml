@@ -155,7 +155,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.job }} is read-only"
-          description: A voter has too little free disk space. The cluster refuses registrations and other writes that add data.
+          description: No majority of the voters has disk space. The cluster refuses registrations and other writes that add data.
           runbook: docs/troubleshooting.md#the-cluster-is-read-only
 
       # Twice the default of `min_free_disk_bytes`.
@@ -165,7 +165,7 @@ groups:
           severity: warning
         annotations:
           summary: The disk of {{ $labels.instance }} is almost full
-          description: "{{ $value | humanize1024 }}B are free. The cluster becomes read-only below `min_free_disk_bytes`."
+          description: "{{ $value | humanize1024 }}B are free. The member counts as failed below `min_free_disk_bytes`."
           runbook: docs/troubleshooting.md#a-disk-is-full
 
       - alert: QuorateLogSyncsSlow
