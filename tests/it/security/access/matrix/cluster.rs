@@ -203,7 +203,6 @@ pub(super) fn timeline_rows() -> Vec<Row> {
     ]
 }
 
-#[expect(clippy::too_many_lines, reason = "a table")]
 pub(super) fn cluster_rows(objects: &Objects, unused: MemberAddresses) -> Vec<Row> {
     let (read, manage): (&[_], &[_]) = (&["cluster-read"], &["cluster-manage"]);
     let member_id = objects.next_member;
