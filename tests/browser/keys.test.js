@@ -34,6 +34,7 @@ export async function key_without_a_history_is_deleted_only_after_a_second_confi
   const cluster = await start();
   await cluster.put("vault/keyring", "secret");
   const tab = await open(`${cluster.url()}/ui/#/keys/vault/keyring`);
+  tab.expected = /status of 4/;
   await tab.click("Delete");
   await tab.click("Delete");
   await tab.sees("no rollback could undo this change");
