@@ -57,7 +57,7 @@ ALL_OPTIONS = {
     "extraVolumeMounts": [{"name": "probes", "mountPath": "/etc/probes"}],
 }
 
-SECURE = "access.adminSecret=a,tls.peerSecret=p"
+SECURE = "access.adminSecret=a,tls.peerSecret=p,backup.enabled=false"
 SYNC = "sync.enabled=true,sync.clusterName=east,sync.import={default}"
 MIRROR = "mirrors.west.from=west.example.com"
 ONLY_SYNC = f"{SYNC},sync.only=true,sync.endpoints={{quorate.example.com:7300}}"
@@ -82,6 +82,7 @@ WRONG_VALUES = {
     "settings.logLevel=debug": "logLevel",
     "settings.tls_mode=off": "tls_mode",
     "access.adminSecret=a": "tls.peerSecret",
+    "access.adminSecret=a,tls.peerSecret=p": "backup.tokenSecret",
     f"{SECURE},settings.peer_tls_mode=optional": "peer_tls_mode",
     f"{SECURE},dns.enabled=true": "dns.tokenSecret",
     f"{SECURE},dns.enabled=true,dns.tokenSecret=a": "must differ",
@@ -263,7 +264,8 @@ class Chart(release.Namespace):
             ("keepSuspect=false", 1, "Recreate", ["--keep-suspect=false"]),
         ]:
             with self.subTest(values=values):
-                (mirror,) = self.render(f"quorate deploy/helm --set {MIRROR},mirrors.west.{values}", "Deployment")
+                chart = f"quorate deploy/helm --set {MIRROR},mirrors.west.{values},backup.enabled=false"
+                (mirror,) = self.render(chart, "Deployment")
                 spec, pod = mirror["spec"], mirror["spec"]["template"]["spec"]
                 self.assertEqual((spec["replicas"], spec["strategy"]["type"]), (replicas, strategy))
                 self.assertEqual("topologySpreadConstraints" in pod, replicas > 1)
