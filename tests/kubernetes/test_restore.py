@@ -20,7 +20,7 @@ class Restore(release.Namespace):
         *preparation, installation = release.installation()
         self.follow(preparation)
         values = yaml.safe_load((self.directory / "values.yaml").read_text())
-        values["backup"].update(every="5s", keep=1000)
+        values["backup"] = {"every": "5s", "keep": 1000}
         (self.directory / "values.yaml").write_text(yaml.safe_dump(values))
         self.follow([installation])
         self.cluster = Release(self)
