@@ -78,7 +78,10 @@ fn instances() -> impl Iterator<Item = SocketAddr> {
 /// Three members, two of them at the documented addresses, with the service `web`.
 async fn start() -> Cluster {
     let mut cluster = Cluster::empty();
-    let flags = |start: &str, host| [start.to_owned(), format!("--listen-dns=10.0.0.{host}:7600")];
+    let flags = |start: &str, host| {
+        let listen = format!("--listen-dns=10.0.0.{host}:7600");
+        [start.to_owned(), listen, "--insecure".to_owned()]
+    };
     cluster.add(&flags("--bootstrap", 7)).wait_ready().await;
     let join = format!("--join={}", cluster.addresses(1).peer);
     cluster.add(&flags(&join, 8)).wait_ready().await;
