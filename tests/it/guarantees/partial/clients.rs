@@ -27,15 +27,11 @@ use crate::{
     http::client::HttpApi,
 };
 
-/// Writes begin at this interval unless syncs are slow, and do not wait for each other.
+/// Writes begin at this interval, and do not wait for each other.
 const WRITE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A write waits for the running sync and for its own, at the leader and at a follower.
 const SYNCS_PER_WRITE: u32 = 4;
-
-/// The writes that a member admits at once before it has measured any. It admits more only as far as it can apply them
-/// within 100 ms, which depends on the build and on the load of the machine.
-const WRITES_IN_FLIGHT_MAX: u32 = 16;
 
 /// All members are current within this number of seconds after a link is cut.
 const CURRENT_SECONDS: u64 = 15;
@@ -57,7 +53,6 @@ with Quorate(sys.argv[2]).register("python", "10.0.0.1", 80) as registration:
 /// A writer whose first endpoint is the sick member, and a lease and a lock at that member and at the witness.
 pub(super) struct Clients {
     writer: Client,
-    write_interval: Duration,
     locks: Vec<Lock>,
     _lease_holders: Vec<Process>,
 }
@@ -96,7 +91,6 @@ impl Clients {
         .await;
         Self {
             writer,
-            write_interval: WRITE_INTERVAL.max(SYNCS_PER_WRITE * fault.sync_time() / WRITES_IN_FLIGHT_MAX),
             locks,
             _lease_holders: lease_holders,
         }
@@ -104,7 +98,7 @@ impl Clients {
 
     /// Registers instances of 2 KB, which need more than one packet.
     pub(super) async fn write(&self, start: Instant, duration: Duration) -> Writes {
-        let (mut writes, mut due, mut spec) = (JoinSet::new(), interval(self.write_interval), parts(80));
+        let (mut writes, mut due, mut spec) = (JoinSet::new(), interval(WRITE_INTERVAL), parts(80));
         spec.metadata = Metadata::parse(["a", "b", "c", "d"].map(|key| (key, key.repeat(500)))).unwrap();
         while due.tick().await < start + duration {
             let (client, options) = (self.writer.clone(), registration(spec.clone()));
