@@ -1,12 +1,15 @@
 //! The longest values and transactions, and more keys than one log entry changes.
 
 use futures::future::join_all;
-use quorate_proto::registry as pb;
+use quorate_proto::registry::{
+    self as pb,
+    transact_request::{HistoryDepth, operation::Operation},
+};
 use quorate_tests::{Cluster, Member, READY_WITHIN, SETTLED_WITHIN};
 
 use crate::keys::calls::{
-    Store, VALUE_LEN_MAX, binary, delete_operation, delete_prefix, list, outcome, put_operation, request_key, rollback,
-    start, transaction,
+    Store, VALUE_LEN_MAX, binary, delete_operation, delete_prefix, get, list, outcome, put_operation, request_key,
+    rollback, start, transaction,
 };
 
 /// Two such values are almost the longest request.
@@ -106,4 +109,48 @@ async fn over_10_000_keys_are_deleted_and_restored_in_steps() {
     assert_eq!((repeated.changed, repeated.revision), (COUNT, deleted.revision));
     let expected = (0..COUNT).map(|it| format!("many/{it:05}={it}"));
     assert!(store.listed("many/").await.into_iter().eq(expected));
+}
+
+/// With the depth 1, each step would displace the versions that a repetition has to find.
+#[tokio::test]
+#[ignore = "long: clusters"]
+async fn rollback_that_is_killed_in_any_step_and_repeated_restores_all_keys() {
+    const COUNT: u32 = 20_010;
+    let cluster = Cluster::start(1).await;
+    let member = cluster.member(1);
+    let depth = Operation::SetHistoryDepth(HistoryDepth {
+        prefix: "many/".to_owned(),
+        depth: Some(1),
+        any_prefix: false,
+    });
+    let mut store = patient_store(member).await;
+    store.transact(transaction([depth])).await.unwrap();
+    let write_all = async |store: &Store, value: &'static str| {
+        let put = |number| put_operation(&format!("many/{number:05}"), value);
+        let operations: Vec<_> = (0..COUNT).map(put).collect();
+        for chunk in operations.chunks(1_000) {
+            store.transact(transaction(chunk.to_vec())).await.unwrap();
+        }
+        store.put("other", value).await
+    };
+    for completed_steps in 0..3 {
+        let good = write_all(&store, "good").await;
+        write_all(&store, "bad").await;
+        // Each step changes 10,000 keys, in the order of their names.
+        let last_key = format!("many/{:05}", 10_000 * completed_steps.max(1) - 1);
+        let sender = store.clone();
+        let interrupted = tokio::spawn(async move { sender.rollback(rollback("many/", good)).await });
+        while completed_steps > 0 && store.get_key(get(&last_key)).await.unwrap().entry.unwrap().value != "good" {}
+        member.restart();
+        interrupted.abort();
+        member.wait_until("is ready", SETTLED_WITHIN, |it| it.value.ready).await;
+
+        store = patient_store(member).await;
+        store.rollback(rollback("many/", good)).await.unwrap();
+        let expected = (0..COUNT).map(|it| format!("many/{it:05}=good"));
+        assert!(
+            store.listed("many/").await.into_iter().eq(expected),
+            "{completed_steps}"
+        );
+    }
 }
