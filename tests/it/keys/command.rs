@@ -260,6 +260,8 @@ async fn import_is_one_transaction_if_it_fits_and_export_returns_the_same_keys()
         let entries = listed["entries"].as_array().unwrap();
         let revisions = entries.chunk_by(|a, b| a["revision"] == b["revision"]);
         assert_eq!((entries.len(), revisions.count()), (count, transactions));
+        let undo = format!("roll back to {}\n", entries[0]["revision"].as_u64().unwrap() - 1);
+        assert_eq!(imported.stderr.contains(&undo), transactions > 1, "{imported:?}");
         assert_eq!(json(&cluster, &format!("key export k/ -n {namespace}")).await, elements);
     }
     let path = file(
@@ -268,6 +270,18 @@ async fn import_is_one_transaction_if_it_fits_and_export_returns_the_same_keys()
         r#"[{"key": "a", "value": ""}, {"key": "", "value": ""}]"#,
     );
     quorate(&cluster, &format!("key import {path}")).await.exited_with(2);
+    assert_eq!(json(&cluster, "key export").await, json!([]));
+}
+
+#[tokio::test]
+async fn import_changes_nothing_unless_all_its_transactions_fit() {
+    let cluster = Cluster::start(1).await;
+    let element = |number| json!({"key": format!("k/{number:04}"), "value": "AP8="});
+    let elements: Value = (0..1_500).map(element).collect();
+    let import = format!("key import {}", file(&cluster, "keys.json", elements.to_string()));
+    ok(&cluster, "quota set default/k* --keys 1499").await;
+    let refused = quorate(&cluster, &import).await.exited_with(1);
+    refused.assert_stderr_line(&["allows 1499 keys", "adds 1500"]);
     assert_eq!(json(&cluster, "key export").await, json!([]));
 }
 

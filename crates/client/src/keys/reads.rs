@@ -142,6 +142,29 @@ impl Keys {
         self.client.rpc.call(RequestKind::Lookup, request, send).await
     }
 
+    /// Checks whether a series of transactions could now put these keys, with values of these lengths. Changes nothing.
+    ///
+    /// # Errors
+    ///
+    /// That of the first transaction that would fail, and [`Error::Refused`] with `UNIMPLEMENTED` from a member of 0.4.0.
+    pub async fn preview_import(&self, transactions: &[Vec<(&KeyName, usize)>]) -> Result<(), Error> {
+        let put = |(name, len): &(&KeyName, usize)| pb::preview_import_request::Put {
+            key: name.as_str().to_owned(),
+            size: u32::try_from(len.saturating_add(self.comment.as_str().len())).unwrap_or(u32::MAX),
+        };
+        let mut earlier = Vec::new();
+        for puts in transactions {
+            let request = pb::PreviewImportRequest {
+                namespace: self.namespace().to_string(),
+                puts: puts.iter().map(put).collect(),
+                earlier,
+            };
+            let send = |channel, request| async move { keys_client(channel).preview_import(request).await };
+            earlier = self.client.rpc.call(RequestKind::Lookup, request, send).await?.value;
+        }
+        Ok(())
+    }
+
     /// Returns the size and the settings of the store.
     pub async fn store(&self) -> Result<ClusterResponse<KeyStore>, Error> {
         let send = |channel, request| async move { keys_client(channel).get_key_store(request).await };

@@ -181,6 +181,14 @@ impl TryFrom<pb::PreviewRollbackResponse> for ClusterResponse<RollbackPreview> {
     }
 }
 
+impl TryFrom<pb::PreviewImportResponse> for ClusterResponse<Vec<pb::KeyGrowth>> {
+    type Error = InvalidField;
+
+    fn try_from(message: pb::PreviewImportResponse) -> Result<Self, InvalidField> {
+        Self::new(message.header, message.growth)
+    }
+}
+
 impl TryFrom<pb::GetKeyStoreResponse> for ClusterResponse<KeyStore> {
     type Error = InvalidField;
 

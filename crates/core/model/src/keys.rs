@@ -1,6 +1,7 @@
 //! Keys: the configuration store, and locks.
 
 mod entry;
+mod growth;
 mod lease;
 mod packed;
 mod scope;
@@ -14,6 +15,8 @@ pub use crate::{
     names::{Comment, KeyName, KeyPrefix},
 };
 pub use entry::{Author, Deletion, KeyEntry, KeyHolder, KeyVersion, Stamp, Value};
+#[doc(hidden)]
+pub use growth::{Growth, GrowthByQuota};
 pub use lease::LockDelay;
 #[doc(hidden)]
 pub use packed::PackedEntry;

@@ -9,8 +9,8 @@ use async_recursion::async_recursion as boxed;
 use quorate_model::{
     Consistency, FeatureLevel, PageRequest, RequestKey, Revision,
     keys::{
-        HistoryDepth, Key, KeyAction, KeyEntry, KeyName, KeyPermission, KeyScope, KeySelection, KeyVersion,
-        PackedEntry, StoreSize, TransactionParts,
+        GrowthByQuota, HistoryDepth, Key, KeyAction, KeyEntry, KeyName, KeyPermission, KeyScope, KeySelection,
+        KeyVersion, PackedEntry, StoreSize, TransactionParts,
     },
 };
 use quorate_state::{
@@ -144,6 +144,24 @@ impl CallerRegistry {
             let value = state.preview_rollback(&scope, to)?;
             Ok(WithHeader { header, value })
         })
+    }
+
+    /// Adds the puts of a transaction to the growth of the earlier transactions of an import, or returns their error.
+    pub async fn preview_import(
+        &self,
+        puts: &[(Key, u32)],
+        earlier: GrowthByQuota,
+        time_left: Duration,
+    ) -> Result<WithHeader<GrowthByQuota>, Error> {
+        let to_write = |(key, _): &(Key, u32)| KeyPermission::Scope(KeyAction::Write, key.clone().into()).into();
+        let needs = Needs {
+            permissions: puts.iter().map(to_write).collect(),
+            ..Needs::default()
+        };
+        let mode = (KeySelection::All, Consistency::Linearizable);
+        let query = |state: &State, _: &Grants| Ok(state.preview_import(puts, earlier));
+        let WithHeader { header, value } = self.read_keys(needs, mode, time_left, query).await?;
+        Ok(WithHeader { header, value: value? })
     }
 
     /// Returns a function that fails if no rollback could undo the deletions and rollbacks of a transaction. It

@@ -219,6 +219,11 @@ impl Quotas {
         }
     }
 
+    /// The patterns of the quotas that a key counts towards.
+    pub(crate) fn of_key<'a>(&'a self, key: &'a Key) -> impl Iterator<Item = &'a KeyPattern> {
+        self.index.matching(key.namespace.as_str(), key.name.as_str())
+    }
+
     /// Whether all quotas of an instance have room for `added`.
     pub(crate) fn has_room(&self, key: &InstanceKey, added: Usage) -> bool {
         let mut patterns = self.index.matching(key.namespace.as_str(), key.service.as_str());
@@ -251,7 +256,8 @@ impl Quotas {
         excess.map_or(Ok(()), |rejection| Err(rejection.into()))
     }
 
-    fn excess(&self, pattern: &KeyPattern, added: Usage) -> Option<QuotaRejection> {
+    /// The rejection of a write that adds so much to a quota, if it has no room.
+    pub(crate) fn excess(&self, pattern: &KeyPattern, added: Usage) -> Option<QuotaRejection> {
         let quota = self.all.get(pattern)?;
         quota.limits.each().find_map(|(resource, limit)| {
             let (used, added) = (quota.usage.get(resource), added.get(resource));

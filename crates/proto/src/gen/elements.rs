@@ -13,6 +13,7 @@ pub(crate) const REQUESTS: &[(fn() -> std::any::TypeId, &[Field])] = &[
     (std::any::TypeId::of::<crate::generated::peer::v1::ListCallersRequest>, PEER_V1_LIST_CALLERS_REQUEST),
     (std::any::TypeId::of::<crate::generated::peer::v1::ProposeRequest>, PEER_V1_PROPOSE_REQUEST),
     (std::any::TypeId::of::<crate::generated::registry::v1::PickRequest>, REGISTRY_V1_PICK_REQUEST),
+    (std::any::TypeId::of::<crate::generated::registry::v1::PreviewImportRequest>, REGISTRY_V1_PREVIEW_IMPORT_REQUEST),
     (std::any::TypeId::of::<crate::generated::registry::v1::RegisterRequest>, REGISTRY_V1_REGISTER_REQUEST),
     (std::any::TypeId::of::<crate::generated::registry::v1::ResolveRequest>, REGISTRY_V1_RESOLVE_REQUEST),
     (std::any::TypeId::of::<crate::generated::registry::v1::TransactRequest>, REGISTRY_V1_TRANSACT_REQUEST),
@@ -93,6 +94,10 @@ const REGISTRY_V1_CHECK_HTTP_PROBE: &[Field] = &[
 ];
 const REGISTRY_V1_PICK_REQUEST: &[Field] = &[
     Field::single(1, REGISTRY_V1_RESOLVE_REQUEST),
+];
+const REGISTRY_V1_PREVIEW_IMPORT_REQUEST: &[Field] = &[
+    Field::repeated::<crate::generated::registry::v1::preview_import_request::Put>(2, &[]),
+    Field::repeated::<crate::generated::registry::v1::KeyGrowth>(3, &[]),
 ];
 const REGISTRY_V1_REGISTER_REQUEST: &[Field] = &[
     Field::repeated::<crate::generated::registry::v1::Endpoint>(5, &[]),

@@ -5323,6 +5323,58 @@ pub mod transact_request {
         pub any_prefix: bool,
     }
 }
+/// See `Keys.PreviewImport`. The transactions of an import put different keys.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PreviewImportRequest {
+    /// The namespace; empty means "default".
+    #[prost(string, tag = "1")]
+    pub namespace: ::prost::alloc::string::String,
+    /// At most 1,000 keys.
+    #[prost(message, repeated, tag = "2")]
+    pub puts: ::prost::alloc::vec::Vec<preview_import_request::Put>,
+    /// The `growth` from the preview of the previous transaction.
+    #[prost(message, repeated, tag = "3")]
+    pub earlier: ::prost::alloc::vec::Vec<KeyGrowth>,
+}
+/// Nested message and enum types in `PreviewImportRequest`.
+pub mod preview_import_request {
+    /// See `puts`.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Put {
+        /// The key.
+        #[prost(string, tag = "1")]
+        pub key: ::prost::alloc::string::String,
+        /// The bytes of its value and of the comment.
+        #[prost(uint32, tag = "2")]
+        pub size: u32,
+    }
+}
+/// See `Keys.PreviewImport`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PreviewImportResponse {
+    /// Response header.
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// What this transaction and the earlier ones add.
+    #[prost(message, repeated, tag = "2")]
+    pub growth: ::prost::alloc::vec::Vec<KeyGrowth>,
+}
+/// What writes add to a quota, or to the whole store.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyGrowth {
+    /// The pattern of the quota; empty for the store.
+    #[prost(string, tag = "1")]
+    pub quota: ::prost::alloc::string::String,
+    /// The new keys.
+    #[prost(uint64, tag = "2")]
+    pub keys: u64,
+    /// The bytes of the written keys.
+    #[prost(uint64, tag = "3")]
+    pub written_bytes: u64,
+    /// The bytes of the keys that they replace.
+    #[prost(uint64, tag = "4")]
+    pub replaced_bytes: u64,
+}
 /// See `Keys.ListVersions`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListVersionsRequest {
@@ -5838,6 +5890,32 @@ pub mod keys_client {
                 .insert(GrpcMethod::new("quorate.registry.v1.Keys", "Transact"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the error that one transaction of an import would get now, after the earlier ones, and changes nothing. It is
+        /// linearizable, and needs `key-write` for its keys. Members of 0.4.0 respond with UNIMPLEMENTED.
+        pub async fn preview_import(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PreviewImportRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PreviewImportResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.registry.v1.Keys/PreviewImport",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.registry.v1.Keys", "PreviewImport"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Lists the versions of a key, the newest first. NOT_FOUND if there is none.
         pub async fn list_versions(
             &mut self,
@@ -6079,6 +6157,15 @@ pub mod keys_server {
             request: tonic::Request<super::TransactRequest>,
         ) -> std::result::Result<
             tonic::Response<super::WriteKeysResponse>,
+            tonic::Status,
+        >;
+        /// Returns the error that one transaction of an import would get now, after the earlier ones, and changes nothing. It is
+        /// linearizable, and needs `key-write` for its keys. Members of 0.4.0 respond with UNIMPLEMENTED.
+        async fn preview_import(
+            &self,
+            request: tonic::Request<super::PreviewImportRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PreviewImportResponse>,
             tonic::Status,
         >;
         /// Lists the versions of a key, the newest first. NOT_FOUND if there is none.
@@ -6474,6 +6561,51 @@ pub mod keys_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = TransactSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.registry.v1.Keys/PreviewImport" => {
+                    #[allow(non_camel_case_types)]
+                    struct PreviewImportSvc<T: Keys>(pub Arc<T>);
+                    impl<
+                        T: Keys,
+                    > tonic::server::UnaryService<super::PreviewImportRequest>
+                    for PreviewImportSvc<T> {
+                        type Response = super::PreviewImportResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PreviewImportRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Keys>::preview_import(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PreviewImportSvc(inner);
                         let codec = crate::codec::MessageCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -6,8 +6,9 @@ use quorate_model::{
     Consistency, Epoch, Incarnation, InvalidValue, LeaseId, LeaseTtl, Owner, PageRequest, Propagate, RequestKey,
     ResumePoint, Revision,
     keys::{
-        Key, KeyName, KeyPrefix, KeyScope, KeySelection, LockDelay, Operation, Requires, TransactionParts,
-        limits::LOCK_WAIT_MS_MAX,
+        Growth, GrowthByQuota, Key, KeyName, KeyPrefix, KeyScope, KeySelection, LockDelay, Operation, Requires,
+        TransactionParts,
+        limits::{LOCK_WAIT_MS_MAX, OPERATIONS_MAX},
     },
 };
 
@@ -61,6 +62,15 @@ pub struct PreviewRollback {
     pub scope: KeyScope,
     /// The revision to return to.
     pub to: Revision,
+}
+
+/// See `Keys.PreviewImport`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PreviewImport {
+    /// Each key with the length of its value and comment.
+    pub puts: Vec<(Key, u32)>,
+    /// What the earlier transactions add.
+    pub earlier: GrowthByQuota,
 }
 
 /// See `Keys.ListVersions`.
@@ -182,6 +192,33 @@ impl TryFrom<pb::PreviewRollbackRequest> for PreviewRollback {
             scope: KeyScope::new(namespace(message.namespace)?, key_range(message.key, message.prefix)?),
             to: rollback_revision(message.revision)?,
         })
+    }
+}
+
+impl TryFrom<pb::PreviewImportRequest> for PreviewImport {
+    type Error = InvalidField;
+
+    fn try_from(message: pb::PreviewImportRequest) -> Result<Self, InvalidField> {
+        if message.puts.len() > OPERATIONS_MAX {
+            let problem = InvalidValue::new("transaction", format!("more than {OPERATIONS_MAX} keys"));
+            return Err(InvalidField::new("puts", problem));
+        }
+        let namespace = namespace(message.namespace)?;
+        let mut puts = Vec::new();
+        for put in message.puts {
+            puts.push((Key::new(namespace.clone(), text("puts.key", put.key)?), put.size));
+        }
+        let mut earlier = GrowthByQuota::new();
+        for sum in message.earlier {
+            let quota = (!sum.quota.is_empty()).then(|| sum.quota.parse()).transpose();
+            let growth = Growth {
+                keys: sum.keys,
+                written_bytes: sum.written_bytes,
+                replaced_bytes: sum.replaced_bytes,
+            };
+            earlier.insert(quota.field("earlier.quota")?, growth);
+        }
+        Ok(Self { puts, earlier })
     }
 }
 

@@ -7,9 +7,12 @@ use std::{
     time::Duration,
 };
 
-use quorate_client::{ClusterResponse, DEADLINE_MAX, Propagation, keys::Written};
+use quorate_client::{
+    ClusterResponse, DEADLINE_MAX, Propagation, Reason,
+    keys::{Keys, Written},
+};
 use quorate_model::{
-    PageRequest,
+    PageRequest, Revision,
     keys::{KeyEntry, KeyName, KeyPrefix, KeyScope, KeySelection, Value, limits::OPERATIONS_MAX},
     limits::REQUEST_LEN_MAX,
 };
@@ -52,13 +55,14 @@ type Put = (KeyName, (Value, u64));
 pub(super) async fn import(context: &Context, args: &KeyImportArgs) -> Result<(), Failure> {
     let puts = read_source(args)?;
     let batches = batches(&puts);
+    let keys = writer(context, &args.write);
     if batches.len() > 1 {
+        preview(context, &keys, &batches).await?;
         let (keys, transactions) = (puts.len(), batches.len());
         output::print_message(format_args!(
             "{keys} keys do not fit into one transaction: writing {transactions}, and readers see each of them"
         ));
     }
-    let keys = writer(context, &args.write);
     let (mut total, mut done) = (None, 0);
     for batch in batches {
         let transaction = batch
@@ -77,6 +81,18 @@ pub(super) async fn import(context: &Context, args: &KeyImportArgs) -> Result<()
         done += batch.len();
     }
     total.map_or(Ok(()), |total| print_written(context, &total, KeyChange::Written))
+}
+
+/// Fails if one of the transactions would be refused. During an upgrade, a member may be too old to tell.
+async fn preview(context: &Context, keys: &Keys, batches: &[&[Put]]) -> Result<(), Failure> {
+    let lens: Vec<Vec<_>> = batches
+        .iter()
+        .map(|batch| batch.iter().map(|(name, (value, _))| (name, value.len())).collect())
+        .collect();
+    match keys.preview_import(&lens).await {
+        Err(error) if error.reason() != Some(Reason::Unimplemented) => Err(context.failure(&error)),
+        Ok(()) | Err(_) => Ok(()),
+    }
 }
 
 /// Reads and checks all keys. Of two with the same name, the later one counts.
@@ -125,6 +141,9 @@ fn batches(puts: &[Put]) -> Vec<&[Put]> {
 fn add(earlier: Option<ClusterResponse<Written>>, mut last: ClusterResponse<Written>) -> ClusterResponse<Written> {
     if let Some(ClusterResponse { value: earlier, .. }) = earlier {
         let total = &mut last.value;
+        let is_second_change = earlier.changed > 0 && total.changed > 0;
+        let before = is_second_change.then(|| Revision::new(earlier.revision.get().saturating_sub(1)));
+        total.revision_before = earlier.revision_before.or(before);
         total.changed += earlier.changed;
         total.revision = total.revision.max(earlier.revision);
         if !earlier.propagation.as_ref().is_none_or(Propagation::is_complete) {

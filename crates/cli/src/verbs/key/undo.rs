@@ -21,26 +21,20 @@ const NAMED_MAX: usize = 20;
 /// The least time for a rollback in steps, which the usual timeout would interrupt.
 const STEPS_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// Sends a deletion or a rollback, and says how to complete or undo one that takes several steps.
+/// Sends a deletion or a rollback, and says how to complete one that takes several steps.
 pub(super) async fn send_removal(
     context: &Context,
     wait: &PropagateArgs,
     is_prefix: bool,
     write: impl Future<Output = Result<ClusterResponse<Written>, Error>>,
 ) -> Result<ClusterResponse<Written>, Failure> {
-    let response = context.send_write(wait, write).await.inspect_err(|failure| {
+    context.send_write(wait, write).await.inspect_err(|failure| {
         if is_prefix && matches!(failure, Failure::OutcomeUnknown(_)) {
             output::print_message(format_args!(
                 "only a part of the keys may have changed: repeat the command"
             ));
         }
-    })?;
-    if let Some(before) = response.value.revision_before {
-        output::print_message(format_args!(
-            "this took several revisions: to undo it, roll back to {before}"
-        ));
-    }
-    Ok(response)
+    })
 }
 
 pub(super) async fn rollback(context: &Context, args: &KeyRollbackArgs) -> Result<(), Failure> {

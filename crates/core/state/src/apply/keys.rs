@@ -1,5 +1,6 @@
 //! `WriteKeys` and `Consul`: apply transactions on keys.
 
+mod import;
 mod locks;
 mod operations;
 mod plan;

@@ -11,7 +11,7 @@ use quorate_model::{
 use quorate_proto::{
     convert::{FieldContext as _, InvalidField},
     registry::{self as pb, keys_server},
-    request::{GetKey, ListKeys, ListVersions, PreviewRollback, WriteKeys},
+    request::{GetKey, ListKeys, ListVersions, PreviewImport, PreviewRollback, WriteKeys},
 };
 use quorate_registry::{KeyStoreStatus, WithHeader, WrittenScope};
 use quorate_state::TransactionOutcome;
@@ -71,6 +71,26 @@ impl keys_server::Keys for KeysService {
 
     async fn transact(&self, request: Request<pb::TransactRequest>) -> Written {
         write(request).await
+    }
+
+    async fn preview_import(
+        &self,
+        request: Request<pb::PreviewImportRequest>,
+    ) -> Result<Response<pb::PreviewImportResponse>, Status> {
+        let (registry, message, time_left) = accept(request);
+        let PreviewImport { puts, earlier } = message.try_into()?;
+        let result = registry.preview_import(&puts, earlier, time_left).await;
+        let WithHeader { header, value } = result.map_err(status)?;
+        let growth = value.into_iter().map(|(quota, growth)| pb::KeyGrowth {
+            quota: quota.map_or_default(|pattern| pattern.to_string()),
+            keys: growth.keys,
+            written_bytes: growth.written_bytes,
+            replaced_bytes: growth.replaced_bytes,
+        });
+        Ok(Response::new(pb::PreviewImportResponse {
+            header: Some(response::header(header)),
+            growth: growth.collect(),
+        }))
     }
 
     async fn rollback(&self, request: Request<pb::RollbackRequest>) -> Written {

@@ -90,6 +90,7 @@ const KEYS: &[Method] = methods! {
     Keys.ListVersions      one    Unary  KEY_READ       Reads;
     Keys.Rollback          one    Unary  KEY_WRITE      Changes;
     Keys.PreviewRollback   one    Unary  KEY_READ       Reads;
+    Keys.PreviewImport     one    Unary  KEY_WRITE      Reads;
     Keys.Purge             one    Unary  KEY_WRITE      Changes;
     Keys.GetKeyStore       one    Unary  KEY_READ       Reads;
     Keys.SetKeyStoreSize   one    Unary  CLUSTER_MANAGE Changes;

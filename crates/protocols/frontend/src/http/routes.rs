@@ -92,13 +92,14 @@ const LEASES: [Route; 7] = [
     delete("/v1/leases/{leaseId}", "registry.v1.Leases/RevokeLease"),
 ];
 
-const KEYS: [Route; 18] = [
+const KEYS: [Route; 19] = [
     get("/v1/keys", "registry.v1.Keys/ListKeys"),
     delete("/v1/keys", "registry.v1.Keys/DeletePrefix").required("prefix"),
     get("/v1/keys/{key}", "registry.v1.Keys/GetKey").raw(),
     put("/v1/keys/{key}", "registry.v1.Keys/PutKey").raw().required("value"),
     delete("/v1/keys/{key}", "registry.v1.Keys/DeleteKey"),
     post("/v1/transaction", "registry.v1.Keys/Transact"),
+    post("/v1/import/preview", "registry.v1.Keys/PreviewImport"),
     get("/v1/history/{key}", "registry.v1.Keys/ListVersions"),
     delete("/v1/history", "registry.v1.Keys/Purge"),
     post("/v1/rollback", "registry.v1.Keys/Rollback"),

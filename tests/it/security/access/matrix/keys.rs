@@ -77,6 +77,19 @@ pub(super) fn key_rows() -> Vec<Row> {
                 ..Default::default()
             },
         ),
+        row(
+            "registry.v1.Keys/PreviewImport",
+            WRITE,
+            ".......x",
+            responds(),
+            reg::PreviewImportRequest {
+                puts: vec![reg::preview_import_request::Put {
+                    key: key.clone(),
+                    size: 1,
+                }],
+                ..Default::default()
+            },
+        ),
         read(
             "registry.v1.Keys/ListVersions",
             reg::ListVersionsRequest {

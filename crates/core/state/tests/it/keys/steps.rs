@@ -1,15 +1,15 @@
-//! Rollbacks in steps, and deletions that the history cannot keep.
+//! Imports and rollbacks in steps, and deletions that the history cannot keep.
 
 use quorate_model::{
     FeatureLevel, NamespaceName, Revision,
     keys::{
-        KeyScope, Operation, Value,
+        GrowthByQuota, KeyScope, Operation, Value,
         limits::{CHANGES_MAX, HISTORY_LEN_MAX, VALUE_LEN_MAX},
     },
 };
-use quorate_state::{KeyRejection, KeyWrite, Rejection, TransactionOutcome};
+use quorate_state::{Command, KeyRejection, KeyWrite, QuotaLimits, Rejection, TransactionOutcome};
 
-use super::{Store, command, depth, key_write, name, prefix, set_store_size, transacted, transaction, value};
+use super::{Store, command, depth, key, key_write, name, prefix, set_store_size, transacted, transaction, value};
 
 const COUNT: usize = CHANGES_MAX + 100;
 
@@ -92,6 +92,38 @@ fn rollback_in_steps_is_refused_unless_its_result_fits_the_store() {
     assert_eq!(first_step(&mut store, "a/", good).unwrap().deleted, Some(1));
     assert!(!first_step(&mut store, "a/", good).unwrap().has_more);
     assert_eq!(store.state.keys().counts().keys, COUNT + 2);
+}
+
+#[test]
+fn preview_of_an_import_has_the_result_of_its_transactions() {
+    const LEN: u32 = 400 << 10;
+    let mut store = Store::at_level(FeatureLevel::COMPLETE_ROLLBACKS);
+    store.apply(&set_store_size(1 << 20));
+    let limits = QuotaLimits {
+        keys: Some(1),
+        ..QuotaLimits::default()
+    };
+    store.apply(&Command::SetQuota("default/team*".parse().unwrap(), limits));
+    write_all(&mut store, "old", 1, LEN as usize);
+    let lease = store.lease(0);
+    store.lock("lock", lease);
+    for (import, fits) in [
+        (&[("a", LEN), ("old000000", LEN)][..], true),
+        (&[("a", LEN), ("b", LEN)], false),
+        (&[("old000000", 0), ("a", LEN), ("b", LEN)], true),
+        (&[("a", 1), ("team/a", 1)], true),
+        (&[("team/a", 1), ("team/b", 1)], false),
+        (&[("a", 1), ("lock", 1)], false),
+    ] {
+        let preview = |growth, (text, len): &(&str, u32)| store.state.preview_import(&[(key(text), *len)], growth);
+        let previewed = import.iter().try_fold(GrowthByQuota::new(), preview);
+        let mut copy = store.clone();
+        let written = import.iter().try_for_each(|(text, len)| {
+            let put = transaction().put(name(text), Value::new(vec![0; *len as usize]).unwrap());
+            transacted(copy.apply(&command(key_write(put)))).map(drop)
+        });
+        assert_eq!((previewed.is_ok(), written.is_ok()), (fits, fits), "{import:?}");
+    }
 }
 
 #[test]
