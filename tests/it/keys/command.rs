@@ -260,7 +260,7 @@ async fn import_is_one_transaction_if_it_fits_and_export_returns_the_same_keys()
         let entries = listed["entries"].as_array().unwrap();
         let revisions = entries.chunk_by(|a, b| a["revision"] == b["revision"]);
         assert_eq!((entries.len(), revisions.count()), (count, transactions));
-        let undo = format!("roll back to {}\n", entries[0]["revision"].as_u64().unwrap() - 1);
+        let undo = format!("before the first is {}\n", entries[0]["revision"].as_u64().unwrap() - 1);
         assert_eq!(imported.stderr.contains(&undo), transactions > 1, "{imported:?}");
         assert_eq!(json(&cluster, &format!("key export k/ -n {namespace}")).await, elements);
     }

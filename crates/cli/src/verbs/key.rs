@@ -200,7 +200,7 @@ fn with_options(keys: Keys, args: &KeyWriteArgs) -> Keys {
 fn print_written(context: &Context, response: &ClusterResponse<Written>, change: KeyChange) -> Result<(), Failure> {
     if let Some(before) = response.value.revision_before {
         output::print_message(format_args!(
-            "this took several revisions: to undo it, roll back to {before}"
+            "this took several transactions: the revision before the first is {before}"
         ));
     }
     context.print(&KeysWrittenView::new(response, change))?;

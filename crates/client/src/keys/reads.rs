@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use quorate_model::{
     Consistency, NamespaceName, PageRequest, Revision,
-    keys::{KeyEntry, KeyName, KeyPrefix, KeyRange, KeySelection, KeyVersion},
+    keys::{KeyEntry, KeyName, KeyPrefix, KeyRange, KeySelection, KeyVersion, Transaction},
 };
 use quorate_proto::{
     convert::{consistency_to_wire, key_range_to_wire},
     registry as pb,
+    request::WriteKeys,
 };
 use tonic::{Response, Status};
 
@@ -142,23 +143,24 @@ impl Keys {
         self.client.rpc.call(RequestKind::Lookup, request, send).await
     }
 
-    /// Checks whether a series of transactions could now put these keys, with values of these lengths. Changes nothing.
+    /// Checks whether permissions, locks and limits allow a series of transactions, and changes nothing. They have only
+    /// puts, in the order of their keys.
     ///
     /// # Errors
     ///
     /// That of the first transaction that would fail, and [`Error::Refused`] with `UNIMPLEMENTED` from a member of 0.4.0.
-    pub async fn preview_import(&self, transactions: &[Vec<(&KeyName, usize)>]) -> Result<(), Error> {
-        let put = |(name, len): &(&KeyName, usize)| pb::preview_import_request::Put {
-            key: name.as_str().to_owned(),
-            size: u32::try_from(len.saturating_add(self.comment.as_str().len())).unwrap_or(u32::MAX),
-        };
+    pub async fn preview_import(&self, transactions: &[Transaction]) -> Result<(), Error> {
         let mut earlier = Vec::new();
-        for puts in transactions {
-            let request = pb::PreviewImportRequest {
-                namespace: self.namespace().to_string(),
-                puts: puts.iter().map(put).collect(),
-                earlier,
+        for transaction in transactions {
+            let write = WriteKeys {
+                transaction: transaction.clone().into_parts(),
+                in_steps: false,
+                undoable: false,
+                key: None,
+                propagate: None,
             };
+            let transaction = Some(write.into());
+            let request = pb::PreviewImportRequest { transaction, earlier };
             let send = |channel, request| async move { keys_client(channel).preview_import(request).await };
             earlier = self.client.rpc.call(RequestKind::Lookup, request, send).await?.value;
         }

@@ -146,20 +146,19 @@ impl CallerRegistry {
         })
     }
 
-    /// Adds the puts of a transaction to the growth of the earlier transactions of an import, or returns their error.
+    /// Adds a transaction to the growth of the earlier transactions of an import, or returns its error.
     pub async fn preview_import(
         &self,
-        puts: &[(Key, u32)],
+        transaction: &TransactionParts,
         earlier: GrowthByQuota,
         time_left: Duration,
     ) -> Result<WithHeader<GrowthByQuota>, Error> {
-        let to_write = |(key, _): &(Key, u32)| KeyPermission::Scope(KeyAction::Write, key.clone().into()).into();
         let needs = Needs {
-            permissions: puts.iter().map(to_write).collect(),
+            permissions: transaction.permissions().map(Into::into).collect(),
             ..Needs::default()
         };
         let mode = (KeySelection::All, Consistency::Linearizable);
-        let query = |state: &State, _: &Grants| Ok(state.preview_import(puts, earlier));
+        let query = |state: &State, _: &Grants| Ok(state.preview_import(transaction, earlier));
         let WithHeader { header, value } = self.read_keys(needs, mode, time_left, query).await?;
         Ok(WithHeader { header, value: value? })
     }

@@ -96,8 +96,8 @@ const REGISTRY_V1_PICK_REQUEST: &[Field] = &[
     Field::single(1, REGISTRY_V1_RESOLVE_REQUEST),
 ];
 const REGISTRY_V1_PREVIEW_IMPORT_REQUEST: &[Field] = &[
-    Field::repeated::<crate::generated::registry::v1::preview_import_request::Put>(2, &[]),
-    Field::repeated::<crate::generated::registry::v1::KeyGrowth>(3, &[]),
+    Field::single(1, REGISTRY_V1_TRANSACT_REQUEST),
+    Field::repeated::<crate::generated::registry::v1::KeyGrowth>(2, &[]),
 ];
 const REGISTRY_V1_REGISTER_REQUEST: &[Field] = &[
     Field::repeated::<crate::generated::registry::v1::Endpoint>(5, &[]),

@@ -5323,31 +5323,15 @@ pub mod transact_request {
         pub any_prefix: bool,
     }
 }
-/// See `Keys.PreviewImport`. The transactions of an import put different keys.
+/// See `Keys.PreviewImport`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PreviewImportRequest {
-    /// The namespace; empty means "default".
-    #[prost(string, tag = "1")]
-    pub namespace: ::prost::alloc::string::String,
-    /// At most 1,000 keys.
-    #[prost(message, repeated, tag = "2")]
-    pub puts: ::prost::alloc::vec::Vec<preview_import_request::Put>,
+    /// Only puts, in the order of their keys, which follow those of the earlier transactions.
+    #[prost(message, optional, tag = "1")]
+    pub transaction: ::core::option::Option<TransactRequest>,
     /// The `growth` from the preview of the previous transaction.
-    #[prost(message, repeated, tag = "3")]
+    #[prost(message, repeated, tag = "2")]
     pub earlier: ::prost::alloc::vec::Vec<KeyGrowth>,
-}
-/// Nested message and enum types in `PreviewImportRequest`.
-pub mod preview_import_request {
-    /// See `puts`.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-    pub struct Put {
-        /// The key.
-        #[prost(string, tag = "1")]
-        pub key: ::prost::alloc::string::String,
-        /// The bytes of its value and of the comment.
-        #[prost(uint32, tag = "2")]
-        pub size: u32,
-    }
 }
 /// See `Keys.PreviewImport`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5355,7 +5339,7 @@ pub struct PreviewImportResponse {
     /// Response header.
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<ResponseHeader>,
-    /// What this transaction and the earlier ones add.
+    /// What this transaction and the earlier ones add to the store, and to the quotas of its last key.
     #[prost(message, repeated, tag = "2")]
     pub growth: ::prost::alloc::vec::Vec<KeyGrowth>,
 }
@@ -5890,8 +5874,8 @@ pub mod keys_client {
                 .insert(GrpcMethod::new("quorate.registry.v1.Keys", "Transact"));
             self.inner.unary(req, path, codec).await
         }
-        /// Returns the error that one transaction of an import would get now, after the earlier ones, and changes nothing. It is
-        /// linearizable, and needs `key-write` for its keys. Members of 0.4.0 respond with UNIMPLEMENTED.
+        /// Checks whether permissions, locks and limits allow one transaction of an import after the earlier ones, and changes
+        /// nothing. It is linearizable. Members of 0.4.0 respond with UNIMPLEMENTED.
         pub async fn preview_import(
             &mut self,
             request: impl tonic::IntoRequest<super::PreviewImportRequest>,
@@ -6159,8 +6143,8 @@ pub mod keys_server {
             tonic::Response<super::WriteKeysResponse>,
             tonic::Status,
         >;
-        /// Returns the error that one transaction of an import would get now, after the earlier ones, and changes nothing. It is
-        /// linearizable, and needs `key-write` for its keys. Members of 0.4.0 respond with UNIMPLEMENTED.
+        /// Checks whether permissions, locks and limits allow one transaction of an import after the earlier ones, and changes
+        /// nothing. It is linearizable. Members of 0.4.0 respond with UNIMPLEMENTED.
         async fn preview_import(
             &self,
             request: tonic::Request<super::PreviewImportRequest>,

@@ -7,8 +7,7 @@ use quorate_model::{
     ResumePoint, Revision,
     keys::{
         Growth, GrowthByQuota, Key, KeyName, KeyPrefix, KeyScope, KeySelection, LockDelay, Operation, Requires,
-        TransactionParts,
-        limits::{LOCK_WAIT_MS_MAX, OPERATIONS_MAX},
+        TransactionParts, limits::LOCK_WAIT_MS_MAX,
     },
 };
 
@@ -67,8 +66,8 @@ pub struct PreviewRollback {
 /// See `Keys.PreviewImport`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PreviewImport {
-    /// Each key with the length of its value and comment.
-    pub puts: Vec<(Key, u32)>,
+    /// The next transaction.
+    pub transaction: TransactionParts,
     /// What the earlier transactions add.
     pub earlier: GrowthByQuota,
 }
@@ -199,15 +198,8 @@ impl TryFrom<pb::PreviewImportRequest> for PreviewImport {
     type Error = InvalidField;
 
     fn try_from(message: pb::PreviewImportRequest) -> Result<Self, InvalidField> {
-        if message.puts.len() > OPERATIONS_MAX {
-            let problem = InvalidValue::new("transaction", format!("more than {OPERATIONS_MAX} keys"));
-            return Err(InvalidField::new("puts", problem));
-        }
-        let namespace = namespace(message.namespace)?;
-        let mut puts = Vec::new();
-        for put in message.puts {
-            puts.push((Key::new(namespace.clone(), text("puts.key", put.key)?), put.size));
-        }
+        let write = WriteKeys::try_from(message.transaction.unwrap_or_default());
+        let transaction = write.map_err(|error| error.within("transaction"))?.transaction;
         let mut earlier = GrowthByQuota::new();
         for sum in message.earlier {
             let quota = (!sum.quota.is_empty()).then(|| sum.quota.parse()).transpose();
@@ -218,7 +210,7 @@ impl TryFrom<pb::PreviewImportRequest> for PreviewImport {
             };
             earlier.insert(quota.field("earlier.quota")?, growth);
         }
-        Ok(Self { puts, earlier })
+        Ok(Self { transaction, earlier })
     }
 }
 

@@ -111,11 +111,12 @@ async fn over_10_000_keys_are_deleted_and_restored_in_steps() {
     assert!(store.listed("many/").await.into_iter().eq(expected));
 }
 
-/// With the depth 1, each step would displace the versions that a repetition has to find.
+/// A step is one entry, so a kill at any point leaves whole steps. With the depth 1, each would displace the versions that
+/// the repetition has to find.
 #[tokio::test]
 #[ignore = "long: clusters"]
-async fn rollback_that_is_killed_in_any_step_and_repeated_restores_all_keys() {
-    const COUNT: u32 = 20_010;
+async fn rollback_that_is_killed_and_repeated_restores_all_keys() {
+    const COUNT: u32 = 30_010;
     let cluster = Cluster::start(1).await;
     let member = cluster.member(1);
     let depth = Operation::SetHistoryDepth(HistoryDepth {
@@ -123,34 +124,43 @@ async fn rollback_that_is_killed_in_any_step_and_repeated_restores_all_keys() {
         depth: Some(1),
         any_prefix: false,
     });
-    let mut store = patient_store(member).await;
+    let store = patient_store(member).await;
     store.transact(transaction([depth])).await.unwrap();
-    let write_all = async |store: &Store, value: &'static str| {
+    let mut revisions = Vec::new();
+    for value in ["good", "bad"] {
         let put = |number| put_operation(&format!("many/{number:05}"), value);
         let operations: Vec<_> = (0..COUNT).map(put).collect();
         for chunk in operations.chunks(1_000) {
             store.transact(transaction(chunk.to_vec())).await.unwrap();
         }
-        store.put("other", value).await
-    };
-    for completed_steps in 0..3 {
-        let good = write_all(&store, "good").await;
-        write_all(&store, "bad").await;
-        // Each step changes 10,000 keys, in the order of their names.
-        let last_key = format!("many/{:05}", 10_000 * completed_steps.max(1) - 1);
-        let sender = store.clone();
-        let interrupted = tokio::spawn(async move { sender.rollback(rollback("many/", good)).await });
-        while completed_steps > 0 && store.get_key(get(&last_key)).await.unwrap().entry.unwrap().value != "good" {}
-        member.restart();
-        interrupted.abort();
-        member.wait_until("is ready", SETTLED_WITHIN, |it| it.value.ready).await;
-
-        store = patient_store(member).await;
-        store.rollback(rollback("many/", good)).await.unwrap();
-        let expected = (0..COUNT).map(|it| format!("many/{it:05}=good"));
-        assert!(
-            store.listed("many/").await.into_iter().eq(expected),
-            "{completed_steps}"
-        );
+        revisions.push(store.put("other", value).await);
     }
+    let request = rollback("many/", revisions[0]);
+    let first_step = async {
+        // A linearizable read would wait for the next step.
+        let stale = pb::GetKeyRequest {
+            consistency: Some(stale()),
+            ..get("many/00000")
+        };
+        while store.get_key(stale.clone()).await.unwrap().entry.unwrap().value != "good" {}
+    };
+    tokio::select! {
+        result = store.rollback(request.clone()) => panic!("the rollback has ended: {result:?}"),
+        () = first_step => member.restart(),
+    }
+    member.wait_until("is ready", SETTLED_WITHIN, |it| it.value.ready).await;
+
+    let store = patient_store(member).await;
+    let changed = store.rollback(request).await.unwrap().changed;
+    assert!(
+        (1..COUNT).contains(&changed),
+        "the repetition has changed {changed} keys"
+    );
+    let expected = (0..COUNT).map(|it| format!("many/{it:05}=good"));
+    assert!(store.listed("many/").await.into_iter().eq(expected));
+}
+
+fn stale() -> pb::Consistency {
+    let mode = pb::consistency::Mode::Stale(pb::consistency::Stale {});
+    pb::Consistency { mode: Some(mode) }
 }

@@ -13,7 +13,7 @@ use quorate_client::{
 };
 use quorate_model::{
     PageRequest, Revision,
-    keys::{KeyEntry, KeyName, KeyPrefix, KeyScope, KeySelection, Value, limits::OPERATIONS_MAX},
+    keys::{KeyEntry, KeyName, KeyPrefix, KeyScope, KeySelection, Transaction, Value, limits::OPERATIONS_MAX},
     limits::REQUEST_LEN_MAX,
 };
 
@@ -56,41 +56,51 @@ pub(super) async fn import(context: &Context, args: &KeyImportArgs) -> Result<()
     let puts = read_source(args)?;
     let batches = batches(&puts);
     let keys = writer(context, &args.write);
+    let transactions: Vec<Transaction> = batches.iter().map(|batch| transaction_of(&keys, batch)).collect();
     if batches.len() > 1 {
-        preview(context, &keys, &batches).await?;
+        preview(context, &keys, &transactions).await?;
         let (keys, transactions) = (puts.len(), batches.len());
         output::print_message(format_args!(
             "{keys} keys do not fit into one transaction: writing {transactions}, and readers see each of them"
         ));
     }
-    let (mut total, mut done) = (None, 0);
-    for batch in batches {
-        let transaction = batch
-            .iter()
-            .fold(keys.transaction(), |transaction, (name, (value, flags))| {
-                transaction.put_with_flags(name.clone(), value.clone(), *flags)
-            });
+    let (mut total, mut done, mut before) = (None, 0, None);
+    for (batch, transaction) in batches.iter().zip(transactions) {
         let response = context.send_write(&args.write.wait, keys.transact(transaction)).await;
-        let response = response.inspect_err(|_| {
-            if done > 0 {
+        let mut response = response.inspect_err(|_| {
+            if let Some(before) = before {
                 let all = puts.len();
-                output::print_message(format_args!("{done} of {all} keys were imported; a repetition is safe"));
+                output::print_message(format_args!(
+                    "{done} of {all} keys were imported, after revision {before}; a repetition is safe"
+                ));
             }
         })?;
+        response.value.revision_before = before;
+        if before.is_none() && response.value.changed > 0 {
+            before = Some(Revision::new(response.value.revision.get().saturating_sub(1)));
+        }
         total = Some(add(total, response));
         done += batch.len();
     }
     total.map_or(Ok(()), |total| print_written(context, &total, KeyChange::Written))
 }
 
+fn transaction_of(keys: &Keys, puts: &[Put]) -> Transaction {
+    let add_put = |transaction: Transaction, (name, (value, flags)): &Put| {
+        transaction.put_with_flags(name.clone(), value.clone(), *flags)
+    };
+    puts.iter().fold(keys.transaction(), add_put)
+}
+
 /// Fails if one of the transactions would be refused. During an upgrade, a member may be too old to tell.
-async fn preview(context: &Context, keys: &Keys, batches: &[&[Put]]) -> Result<(), Failure> {
-    let lens: Vec<Vec<_>> = batches
-        .iter()
-        .map(|batch| batch.iter().map(|(name, (value, _))| (name, value.len())).collect())
-        .collect();
-    match keys.preview_import(&lens).await {
-        Err(error) if error.reason() != Some(Reason::Unimplemented) => Err(context.failure(&error)),
+async fn preview(context: &Context, keys: &Keys, transactions: &[Transaction]) -> Result<(), Failure> {
+    match keys.preview_import(transactions).await {
+        Err(error) if error.reason() != Some(Reason::Unimplemented) => {
+            output::print_message(format_args!(
+                "nothing was imported; the check ends at the first error, so later keys are not counted"
+            ));
+            Err(context.failure(&error))
+        }
         Ok(()) | Err(_) => Ok(()),
     }
 }
@@ -141,9 +151,6 @@ fn batches(puts: &[Put]) -> Vec<&[Put]> {
 fn add(earlier: Option<ClusterResponse<Written>>, mut last: ClusterResponse<Written>) -> ClusterResponse<Written> {
     if let Some(ClusterResponse { value: earlier, .. }) = earlier {
         let total = &mut last.value;
-        let is_second_change = earlier.changed > 0 && total.changed > 0;
-        let before = is_second_change.then(|| Revision::new(earlier.revision.get().saturating_sub(1)));
-        total.revision_before = earlier.revision_before.or(before);
         total.changed += earlier.changed;
         total.revision = total.revision.max(earlier.revision);
         if !earlier.propagation.as_ref().is_none_or(Propagation::is_complete) {

@@ -78,8 +78,8 @@ impl keys_server::Keys for KeysService {
         request: Request<pb::PreviewImportRequest>,
     ) -> Result<Response<pb::PreviewImportResponse>, Status> {
         let (registry, message, time_left) = accept(request);
-        let PreviewImport { puts, earlier } = message.try_into()?;
-        let result = registry.preview_import(&puts, earlier, time_left).await;
+        let PreviewImport { transaction, earlier } = message.try_into()?;
+        let result = registry.preview_import(&transaction, earlier, time_left).await;
         let WithHeader { header, value } = result.map_err(status)?;
         let growth = value.into_iter().map(|(quota, growth)| pb::KeyGrowth {
             quota: quota.map_or_default(|pattern| pattern.to_string()),

@@ -83,10 +83,15 @@ pub(super) fn key_rows() -> Vec<Row> {
             ".......x",
             responds(),
             reg::PreviewImportRequest {
-                puts: vec![reg::preview_import_request::Put {
-                    key: key.clone(),
-                    size: 1,
-                }],
+                transaction: Some(reg::TransactRequest {
+                    operations: vec![wire::Operation {
+                        operation: Some(wire::operation::Operation::Put(wire::Put {
+                            key: key.clone(),
+                            ..Default::default()
+                        })),
+                    }],
+                    ..Default::default()
+                }),
                 ..Default::default()
             },
         ),

@@ -3,13 +3,13 @@
 use quorate_model::{
     FeatureLevel, NamespaceName, Revision,
     keys::{
-        GrowthByQuota, KeyScope, Operation, Value,
+        Comment, GrowthByQuota, KeyScope, Operation, Value,
         limits::{CHANGES_MAX, HISTORY_LEN_MAX, VALUE_LEN_MAX},
     },
 };
 use quorate_state::{Command, KeyRejection, KeyWrite, QuotaLimits, Rejection, TransactionOutcome};
 
-use super::{Store, command, depth, key, key_write, name, prefix, set_store_size, transacted, transaction, value};
+use super::{Store, command, depth, key_write, name, prefix, set_store_size, transacted, transaction, value};
 
 const COUNT: usize = CHANGES_MAX + 100;
 
@@ -96,7 +96,7 @@ fn rollback_in_steps_is_refused_unless_its_result_fits_the_store() {
 
 #[test]
 fn preview_of_an_import_has_the_result_of_its_transactions() {
-    const LEN: u32 = 400 << 10;
+    const LEN: usize = 400 << 10;
     let mut store = Store::at_level(FeatureLevel::COMPLETE_ROLLBACKS);
     store.apply(&set_store_size(1 << 20));
     let limits = QuotaLimits {
@@ -104,24 +104,30 @@ fn preview_of_an_import_has_the_result_of_its_transactions() {
         ..QuotaLimits::default()
     };
     store.apply(&Command::SetQuota("default/team*".parse().unwrap(), limits));
-    write_all(&mut store, "old", 1, LEN as usize);
+    write_all(&mut store, "b", 1, LEN);
     let lease = store.lease(0);
     store.lock("lock", lease);
+    let room = (1 << 20) - usize::try_from(store.state.keys().counts().bytes).unwrap();
+    let comment = "a comment".parse::<Comment>().unwrap();
+    let rest = room - LEN - 2 * (1 + comment.as_str().len());
     for (import, fits) in [
-        (&[("a", LEN), ("old000000", LEN)][..], true),
-        (&[("a", LEN), ("b", LEN)], false),
-        (&[("old000000", 0), ("a", LEN), ("b", LEN)], true),
-        (&[("a", 1), ("team/a", 1)], true),
+        // A key that does not change keeps its comment.
+        (&[("a", LEN), ("b000000", LEN), ("c", rest)][..], true),
+        (&[("a", LEN), ("c", rest + 1)], false),
+        (&[("b000000", 0), ("c", LEN), ("d", LEN)], true),
+        (&[("a", 1), ("team/a", 1), ("z", 1)], true),
         (&[("team/a", 1), ("team/b", 1)], false),
         (&[("a", 1), ("lock", 1)], false),
     ] {
-        let preview = |growth, (text, len): &(&str, u32)| store.state.preview_import(&[(key(text), *len)], growth);
-        let previewed = import.iter().try_fold(GrowthByQuota::new(), preview);
-        let mut copy = store.clone();
-        let written = import.iter().try_for_each(|(text, len)| {
-            let put = transaction().put(name(text), Value::new(vec![0; *len as usize]).unwrap());
-            transacted(copy.apply(&command(key_write(put)))).map(drop)
+        let mut transactions = import.iter().map(|(text, len)| {
+            let value = Value::new(vec![b'x'; *len]).unwrap();
+            transaction().comment(comment.clone()).put(name(text), value)
         });
+        let previewed = transactions.clone().try_fold(GrowthByQuota::new(), |growth, it| {
+            store.state.preview_import(&it.into_parts(), growth)
+        });
+        let mut copy = store.clone();
+        let written = transactions.try_for_each(|it| transacted(copy.apply(&command(key_write(it)))).map(drop));
         assert_eq!((previewed.is_ok(), written.is_ok()), (fits, fits), "{import:?}");
     }
 }
