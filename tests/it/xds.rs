@@ -111,8 +111,15 @@ async fn localities_have_equal_weights_and_priorities_without_gaps() {
 }
 
 #[tokio::test]
-async fn cluster_has_no_limit_of_requests_and_no_ejection_by_success_rate() {
+async fn cluster_has_no_limit_of_requests_and_ejects_only_in_proxies() {
     let cluster = Cluster::start(1).await;
+    let mut java = node("a", &[]);
+    "gRPC Java".clone_into(&mut java.user_agent_name);
+    let mut ads = open(cluster.member(1), false, java).await;
+    ads.subscribe(CLUSTERS, &["web"]);
+    let web = WireCluster::decode(&*ads.accept().await.resources[0].value).unwrap();
+    assert_eq!(web.outlier_detection, None);
+
     let mut ads = open(cluster.member(1), false, node("a", &[])).await;
     ads.subscribe(CLUSTERS, &["web"]);
     let web = WireCluster::decode(&*ads.accept().await.resources[0].value).unwrap();
@@ -133,7 +140,12 @@ async fn cluster_has_no_limit_of_requests_and_no_ejection_by_success_rate() {
 async fn localities_of_grpc_stay_in_the_list_when_their_instances_leave() {
     let cluster = Cluster::start(1).await;
     let api = HttpApi::of(cluster.member(1));
-    for (program, placeholders) in [("gRPC Go", 0), ("gRPC C-core linux", 1), ("gRPC Node Pure JS", 1)] {
+    for (program, placeholders) in [
+        ("gRPC Go", 0),
+        ("gRPC C-core linux", 1),
+        ("gRPC Node Pure JS", 1),
+        ("gRPC Java", 1),
+    ] {
         register(&api, "web", 80, json!({"zone": "a"})).await;
         register(&api, "web", 81, json!({"zone": "b", "weight": 5})).await;
         let mut client = node("a", &[]);

@@ -64,7 +64,7 @@ pub(crate) enum Program {
     /// Envoy, and unknown clients.
     Proxy,
     Grpc,
-    /// The C core and grpc-js, which retain the old endpoints of an empty locality too.
+    /// The C core, grpc-js and grpc-java, which retain the old endpoints of an empty locality too.
     RetainingGrpc,
 }
 
@@ -72,7 +72,8 @@ pub(crate) enum Program {
 
 impl Program {
     pub(crate) fn of_user_agent(name: &[u8]) -> Self {
-        if name.starts_with(b"gRPC C-core") || name.starts_with(b"gRPC Node") {
+        let retaining: [&[u8]; 3] = [b"gRPC C-core", b"gRPC Node", b"gRPC Java"];
+        if retaining.iter().any(|start| name.starts_with(start)) {
             Self::RetainingGrpc
         } else if name.starts_with(b"gRPC") {
             Self::Grpc

@@ -38,7 +38,7 @@ use envoy_types::pb::{
 };
 use prost::{Message, Name};
 
-use crate::message;
+use crate::{localities::Program, message};
 
 /// The largest threshold of a circuit breaker that is also a signed integer of 32 bits, as in Java.
 const UNLIMITED: u32 = u32::MAX >> 1;
@@ -67,7 +67,7 @@ impl Kind {
 }
 
 /// The cluster with this name. It never changes, because Envoy would close its connections.
-pub(crate) fn cluster(name: &str) -> Vec<u8> {
+pub(crate) fn cluster(name: &str, program: Program) -> Vec<u8> {
     let same_version = message!(UseDownstreamHttpConfig {
         http_protocol_options: Some(Http1ProtocolOptions::default()),
         http2_protocol_options: Some(Http2ProtocolOptions::default()),
@@ -95,10 +95,11 @@ pub(crate) fn cluster(name: &str) -> Vec<u8> {
             update_merge_window: Some(Duration::default()),
             locality_config_specifier: Some(by_locality),
         })),
-        // Otherwise Envoy keeps calling a preferred zone whose instances refuse connections.
-        outlier_detection: Some(message!(OutlierDetection {
+        // Otherwise Envoy keeps calling a preferred zone whose instances refuse connections. gRPC needs no ejection for
+        // that, and grpc-java would eject instances for the errors of the application.
+        outlier_detection: (program == Program::Proxy).then(|| message!(OutlierDetection {
             max_ejection_percent: Some(uint32(100)),
-            // Ejection by success rate is on by default, and crashes grpc-js unless all its parameters are set.
+            // Ejection by success rate is on by default.
             enforcing_success_rate: Some(uint32(0)),
         })),
         circuit_breakers: Some(no_circuit_breakers()),

@@ -28,7 +28,7 @@ const TIME_PER_BYTE: Duration = Duration::from_nanos(1);
 /// it is complete, so it is built without a pause.
 const BUILD_TIME_MAX: Duration = Duration::from_millis(10);
 
-/// The hash of clusters and listeners, which depend only on their names.
+/// The hash of clusters and listeners, which never change for a client.
 const CONSTANT: u64 = 0;
 
 /// How long a list waits for the first lookup of a host name. It delays the drains of its service, and Envoy's start.
@@ -96,8 +96,9 @@ impl Stream {
         response.removed = self.subscriptions(kind).take_removed();
         match kind {
             Kind::Clusters => {
-                self.add_constant(kind, &catalog, resources::cluster, &mut response)
-                    .await;
+                let program = self.layout.program;
+                let encode = |name: &str| resources::cluster(name, program);
+                self.add_constant(kind, &catalog, encode, &mut response).await;
             }
             Kind::Endpoints => self.add_endpoints(&catalog, admitted, &mut response).await,
             Kind::Listeners => {
@@ -213,7 +214,7 @@ impl Stream {
         &mut self,
         kind: Kind,
         catalog: &ReadableCatalog,
-        encode: fn(&str) -> Vec<u8>,
+        encode: impl Fn(&str) -> Vec<u8>,
         response: &mut Response,
     ) {
         // In state of the world, a resource that is missing from a response is removed.
