@@ -36,6 +36,10 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
 /// How long a client may take to respond to a keepalive ping.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// How long an HTTP/1.1 connection stays open without a complete head. A write that meets the close fails, so clients
+/// have to close first: nginx reuses a connection for 60 s, Go for 90 s, Apache's client for 180 s, and OkHttp for 300 s.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(320);
+
 /// The longest head of an HTTP/1.1 request, which a connection buffers before its caller is known. Proxies such as nginx
 /// have the same limit. That of HTTP/2 is 16 KiB.
 const HEAD_LEN_MAX: usize = 32 << 10;
@@ -114,9 +118,9 @@ struct Server {
 impl Server {
     fn new(routers: Routers, connection_age_max: Duration) -> Self {
         let mut http = Builder::new(TokioExecutor::new());
-        // With a timer, a connection is closed after 30 seconds without a complete head.
         http.http1()
             .timer(TokioTimer::new())
+            .header_read_timeout(IDLE_TIMEOUT)
             .max_buf_size(HEAD_LEN_MAX)
             .half_close(true);
         http.http2()
