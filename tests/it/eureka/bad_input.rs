@@ -87,15 +87,13 @@ async fn body_that_is_no_registration_or_too_long_is_refused() {
         (valid[..valid.len() - 1].to_owned(), 400, "JSON"),
         ("[".repeat(10_000), 400, "JSON"),
         ("[]".to_owned(), 400, r#"send {"instance""#),
-        ("<instance/>".to_owned(), 415, "send JSON"),
+        ("<instance>".to_owned(), 400, "XML"),
         (padded.clone(), 413, "65536 bytes"),
     ] {
         assert_refused(&fixture.eureka.send("POST", "apps/SHOP", body).await, status, problem);
     }
-    for (name, value) in [("content-encoding", "gzip"), ("content-type", "application/xml")] {
-        let api = fixture.eureka.0.with(name, value);
-        assert_refused(&api.send("POST", "/eureka/apps/SHOP", valid.clone()).await, 415, "JSON");
-    }
+    let api = fixture.eureka.0.with("content-encoding", "gzip");
+    assert_refused(&api.send("POST", "/eureka/apps/SHOP", valid.clone()).await, 415, "JSON");
     // A length that is only announced, and a body without one.
     for rest in [
         "content-length: 10000000000\r\n\r\n{".to_owned(),

@@ -10,7 +10,7 @@ use super::{Eureka, instance, lines, start};
 async fn instance_without_heartbeats_lapses_and_one_with_heartbeats_at_any_member_stays() {
     let cluster = start(3).await;
     let apis = [1, 2, 3].map(|number| Eureka::of(&cluster, number));
-    for (id, duration_s) in [("alive", 4), ("silent", 10)] {
+    for (id, duration_s) in [("alive", 2), ("silent", 5)] {
         let changes = json!({"leaseInfo": {"durationInSecs": duration_s}});
         apis[0].register(id, changes).await;
     }

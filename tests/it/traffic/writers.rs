@@ -176,7 +176,7 @@ impl Subject<'_> {
             "app": service, "vipAddress": service, "secureVipAddress": service, "ipAddr": address, "hostName": address,
             "port": {"$": SUBJECT_PORT, "@enabled": "true"},
             "status": if case.state == State::Critical { "DOWN" } else { "UP" },
-            "leaseInfo": {"renewalIntervalInSecs": 1, "durationInSecs": self.ttl_s},
+            "leaseInfo": {"renewalIntervalInSecs": 1, "durationInSecs": self.ttl_s / 2},
             "metadata": {"version": "2.0", "zone": service, "weight": self.weight().to_string()},
         });
         eureka.register(service, fields).await;

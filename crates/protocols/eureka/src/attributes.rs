@@ -47,6 +47,11 @@ pub(crate) struct Attributes {
     pub(crate) vip: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) secure_vip: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) country: Option<i32>,
+    /// The metadata of the data center, if that is AWS.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) aws: Option<BTreeMap<String, String>>,
     /// The URLs and the names of groups, by the names of their fields.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) texts: BTreeMap<String, String>,
@@ -56,14 +61,17 @@ pub(crate) struct Attributes {
 }
 
 impl Attributes {
+    pub(crate) const COUNTRY_DEFAULT: i32 = 1;
+
     /// The fields of a registration that are only stored and returned.
-    pub(crate) const TEXTS: [&str; 6] = [
+    pub(crate) const TEXTS: [&str; 7] = [
         "homePageUrl",
         "statusPageUrl",
         "healthCheckUrl",
         "secureHealthCheckUrl",
         "appGroupName",
         "asgName",
+        "sid",
     ];
 
     /// The attributes of an instance, if it has valid ones.

@@ -7,6 +7,7 @@ use crate::{attributes::Attributes, catalog::Entry, history::Action, metadata, n
 
 /// The class of the data center `MyOwn`.
 const DATA_CENTER_CLASS: &str = "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo";
+const AWS_CLASS: &str = "com.netflix.appinfo.AmazonInfo";
 
 /// The properties of every object in JavaScript. As a VIP, each makes the Node.js client reject the whole catalog.
 const INHERITED_PROPERTIES: [&str; 12] = [
@@ -41,10 +42,9 @@ pub(crate) fn write(writer: &mut Writer, entry: &Entry, action: Action) {
     let overridden = overridden.or(attributes.filter(|it| it.has_up_override).map(|_| Status::Up));
     let name = writer.either("overriddenStatus", "overriddenstatus");
     writer.text(name, overridden.unwrap_or(Status::Unknown).as_str());
-    writer.number("countryId", 1);
-    writer.object_with("dataCenterInfo", Some(("class", DATA_CENTER_CLASS)), |writer| {
-        writer.text("name", "MyOwn");
-    });
+    let country = attributes.and_then(|it| it.country);
+    writer.number("countryId", country.unwrap_or(Attributes::COUNTRY_DEFAULT));
+    write_data_center(writer, attributes);
     let registered_at_ms = i64::try_from(instance.registered_at_ms()).unwrap_or(i64::MAX);
     // Clients expect all of these fields. As in Eureka, 0 stands for an unknown value.
     writer.object("leaseInfo", |writer| {
@@ -71,6 +71,21 @@ pub(crate) fn write(writer: &mut Writer, entry: &Entry, action: Action) {
     writer.text("lastUpdatedTimestamp", &dirty_at_ms.max(registered_at_ms).to_string());
     writer.text("lastDirtyTimestamp", &dirty_at_ms.to_string());
     writer.text("actionType", action.as_str());
+}
+
+fn write_data_center(writer: &mut Writer, attributes: Option<&Attributes>) {
+    let Some(aws) = attributes.and_then(|it| it.aws.as_ref()) else {
+        let class = Some(("class", DATA_CENTER_CLASS));
+        return writer.object_with("dataCenterInfo", class, |writer| writer.text("name", "MyOwn"));
+    };
+    writer.object_with("dataCenterInfo", Some(("class", AWS_CLASS)), |writer| {
+        writer.text("name", "Amazon");
+        writer.object("metadata", |writer| {
+            for (key, value) in aws.iter().filter(|(key, _)| *key != metadata::CLASS) {
+                writer.entry(key, value);
+            }
+        });
+    });
 }
 
 /// Writes the host, the ports and the URLs.

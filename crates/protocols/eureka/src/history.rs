@@ -30,8 +30,7 @@ pub(crate) const REMOVALS_LEN_MAX: usize = 4 << 20;
 /// The approximate length of the fields that every instance has, in bytes.
 const ROW_LEN: usize = 1_024;
 
-/// The kinds of changes, in their order in a delta. The Node.js client identifies an instance by its host and port, and
-/// would take a later removal for that of its successor.
+/// The kinds of changes. Deltas use their order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Action {
     Deleted,

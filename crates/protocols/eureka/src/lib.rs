@@ -12,6 +12,7 @@
 
 mod attributes;
 mod catalog;
+mod document;
 mod fields;
 mod follower;
 mod history;

@@ -1,6 +1,6 @@
 //! Selects the instances for a read, and encodes its response.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_gateway::Reason;
 use quorate_model::ReadableServices;
@@ -172,8 +172,19 @@ fn full_delta<'a>(catalog: &'a Catalog, readable: &'a ReadableServices) -> Vec<R
     in_delta_order(current.chain(removals.into_values()).collect())
 }
 
-fn in_delta_order(mut rows: Vec<Row<'_>>) -> Vec<Row<'_>> {
-    rows.sort_by_key(|(entry, action)| (&entry.name.app, *action));
+/// Removals come last, because Java fetches everything if a delta empties an application on the way. The Node.js client
+/// identifies an instance by its host and port, so the removal of a predecessor at the same endpoint comes first.
+fn in_delta_order<'a>(mut rows: Vec<Row<'a>>) -> Vec<Row<'a>> {
+    let place = |entry: &'a Entry| {
+        let endpoint = &entry.instance.spec().endpoints().as_slice()[0];
+        (&entry.name.app, &endpoint.address, endpoint.port)
+    };
+    let current = rows.iter().filter(|(_, action)| *action != Action::Deleted);
+    let occupied: BTreeSet<_> = current.map(|(entry, _)| place(entry)).collect();
+    rows.sort_by_cached_key(|(entry, action)| {
+        let is_last = *action == Action::Deleted && !occupied.contains(&place(entry));
+        (&entry.name.app, is_last, *action)
+    });
     rows
 }
 

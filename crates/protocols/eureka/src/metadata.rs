@@ -13,7 +13,7 @@ use quorate_registry::ALIASES_KEY;
 use crate::attributes::{self, Attributes};
 
 /// Java clients name the class of their map with this key. It is no entry, and a decoder would try to load the class.
-const CLASS: &str = "@class";
+pub(crate) const CLASS: &str = "@class";
 
 /// Adds the entries of a client to an instance, and stores the attributes in its metadata.
 pub(crate) fn store(

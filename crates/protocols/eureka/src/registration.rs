@@ -3,7 +3,11 @@
 //! Clients send `null` and empty texts for absent fields, and numbers and booleans with or without quotes. Unknown
 //! fields are ignored.
 
-use std::{collections::BTreeSet, str::FromStr, sync::LazyLock};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    str::FromStr,
+    sync::LazyLock,
+};
 
 use quorate_model::{
     Address, Check, CheckName, Endpoint, Endpoints, InstanceKey, InstanceSpec, InvalidValue, LeaseTtl, Metadata, Owner,
@@ -12,7 +16,7 @@ use quorate_model::{
 use quorate_registry::{ALIASES_KEY, ALIASES_MAX};
 use serde_json::{Map, Value};
 
-use crate::{attributes::Attributes, metadata, names, status::Status};
+use crate::{attributes::Attributes, document, metadata, names, status::Status};
 
 /// The owner of all instances of this API. The state machine refuses to replace the live instances of other owners.
 pub(crate) static OWNER: LazyLock<Owner> = LazyLock::new(|| "eureka".parse().expect("the owner is valid"));
@@ -23,6 +27,9 @@ pub(crate) static CHECK: LazyLock<CheckName> = LazyLock::new(|| "eureka".parse()
 /// The defaults of Eureka, which also apply to values below 1.
 const DURATION_S_DEFAULT: i32 = 90;
 const RENEWAL_INTERVAL_S_DEFAULT: i32 = 30;
+
+/// Java clients send this for an absent field.
+const SID_DEFAULT: (&str, &str) = ("sid", "na");
 
 /// The longest URL or list of VIPs, in bytes: a quarter of the metadata.
 const TEXT_LEN_MAX: usize = limits::METADATA_LEN_MAX / 4;
@@ -47,10 +54,12 @@ struct Object<'a>(Option<&'a Map<String, Value>>);
 impl Registration {
     /// Parses a registration for the service in the path.
     pub(crate) fn parse(service: &ServiceKey, body: &[u8]) -> Result<Self, InvalidValue> {
-        let body = serde_json::from_slice::<Value>(body);
-        let body = body.map_err(|error| InvalidValue::new("JSON", error.to_string()))?;
+        let body = document::parse(body)?;
         let Some(fields) = body.get("instance").and_then(Value::as_object) else {
-            return Err(InvalidValue::new("registration", r#"send {"instance": {…}}"#));
+            return Err(InvalidValue::new(
+                "registration",
+                r#"send {"instance": {…}} or <instance>…</instance>"#,
+            ));
         };
         let fields = Object(Some(fields));
         if let Some(app) = fields.text("app")?
@@ -72,7 +81,11 @@ impl Registration {
             long_id: names::is_hashed(&key.id).then_some(id),
             address: address.to_string(),
             host_name,
-            status: fields.text("status")?.map_or(Ok(Status::Up), |text| text.parse())?,
+            status: status(fields)?,
+            country: fields
+                .number("countryId")?
+                .filter(|id| *id != Attributes::COUNTRY_DEFAULT),
+            aws: aws_metadata(fields)?,
             dirty_at_ms: fields.number("lastDirtyTimestamp")?,
             renewal_interval_s: seconds("renewalIntervalInSecs", RENEWAL_INTERVAL_S_DEFAULT)?,
             duration_s: seconds("durationInSecs", DURATION_S_DEFAULT)?,
@@ -82,17 +95,20 @@ impl Registration {
             ..Attributes::default()
         };
         for name in Attributes::TEXTS {
-            (attributes.texts).extend(fields.text(name)?.map(|text| (name.to_owned(), text)));
+            let text = fields.text(name)?.filter(|text| (name, text.as_str()) != SID_DEFAULT);
+            attributes.texts.extend(text.map(|text| (name.to_owned(), text)));
         }
         let mut parts = SpecParts::new(endpoints);
         parts.holder.owner = Some(OWNER.clone());
+        let zone = attributes.aws.as_ref().and_then(|aws| aws.get("availability-zone"));
+        parts.locality.zone = zone.and_then(|zone| zone.parse().ok());
         parts.checks = vec![Check::new(CHECK.clone(), Probe::Reported)].try_into()?;
         parts.metadata = aliases(service, &attributes)?;
         if !parts.metadata.is_empty() {
             attributes.alias_ports = parts.endpoints.as_slice().iter().map(|it| it.port.get()).collect();
         }
-        // Eureka has no limits for the duration, and its clients cannot handle a refusal.
-        let ttl_ms = u64::from(attributes.duration_s.unsigned_abs()) * 1_000;
+        // Eureka adds the duration twice. It has no limits for it, and its clients cannot handle a refusal.
+        let ttl_ms = 2 * u64::from(attributes.duration_s.unsigned_abs()) * 1_000;
         Ok(Self {
             ttl: LeaseTtl::from_ms(ttl_ms.clamp(limits::LEASE_TTL_MS_MIN, limits::LEASE_TTL_MS_MAX))?,
             metadata: fields.object("metadata")?.entries()?,
@@ -115,6 +131,27 @@ impl Registration {
     }
 }
 
+/// As in Eureka, an override in the registration hides neither `STARTING`, `DOWN` nor `UNKNOWN`.
+fn status(fields: Object<'_>) -> Result<Status, InvalidValue> {
+    let status = fields.text("status")?.map_or(Ok(Status::Up), |text| text.parse())?;
+    let overridden = fields.text("overriddenStatus")?.or(fields.text("overriddenstatus")?);
+    let overridden = overridden.map_or(Ok(Status::Unknown), |text| text.parse())?;
+    Ok(if status.is_critical() || overridden == Status::Unknown {
+        status
+    } else {
+        overridden
+    })
+}
+
+/// The metadata of the data center, if that is AWS.
+fn aws_metadata(fields: Object<'_>) -> Result<Option<BTreeMap<String, String>>, InvalidValue> {
+    let data_center = fields.object("dataCenterInfo")?;
+    if data_center.text("name")?.as_deref() != Some("Amazon") {
+        return Ok(None);
+    }
+    Ok(Some(data_center.object("metadata")?.entries()?.into_iter().collect()))
+}
+
 /// A client in AWS without an id sends its heartbeats with that of its machine.
 fn instance_id(fields: Object<'_>) -> Result<Option<String>, InvalidValue> {
     match fields.text("instanceId")? {
@@ -123,23 +160,15 @@ fn instance_id(fields: Object<'_>) -> Result<Option<String>, InvalidValue> {
     }
 }
 
-/// An endpoint for each enabled port, and the number of a disabled one.
+/// An endpoint for each enabled port, and the number of a disabled one. Go clients enable none, and use `port`.
 fn endpoints(fields: Object<'_>, address: &Address) -> Result<(Endpoints, Option<u16>), InvalidValue> {
+    let (plain, is_plain_enabled) = port(fields, "port")?;
+    let (secure, is_secure_enabled) = port(fields, "securePort")?;
+    let has_secure = is_secure_enabled == Some(true) && secure.is_some_and(|number| number > 0);
+    let has_plain = is_plain_enabled != Some(false) || !has_secure;
     let (mut endpoints, mut disabled_port) = (Vec::new(), None);
-    for (name, protocol, is_enabled_by_default) in [("port", "http", true), ("securePort", "https", false)] {
-        let (number, is_enabled) = match fields.get(name) {
-            Some(Value::Object(port)) => {
-                let port = Object(Some(port));
-                let is_enabled = port.parse("@enabled", "true or false")?;
-                let number = port.parse::<u16>("$", "a number up to 65535");
-                (
-                    number.map_err(|error| InvalidValue::new(name, error.problem()))?,
-                    is_enabled,
-                )
-            }
-            _ => (fields.parse(name, "a number up to 65535")?, None),
-        };
-        match number.filter(|number| *number > 0 && is_enabled.unwrap_or(is_enabled_by_default)) {
+    for (number, is_enabled, protocol) in [(plain, has_plain, "http"), (secure, has_secure, "https")] {
+        match number.filter(|number| *number > 0 && is_enabled) {
             Some(number) => endpoints.push(Endpoint {
                 address: address.clone(),
                 port: number.try_into()?,
@@ -153,6 +182,17 @@ fn endpoints(fields: Object<'_>, address: &Address) -> Result<(Endpoints, Option
         return Err(InvalidValue::new("port", problem));
     }
     Ok((endpoints.try_into()?, disabled_port))
+}
+
+/// The number of a port, and whether it is enabled.
+fn port(fields: Object<'_>, name: &'static str) -> Result<(Option<u16>, Option<bool>), InvalidValue> {
+    let Some(Value::Object(port)) = fields.get(name) else {
+        return Ok((fields.parse(name, "a number up to 65535")?, None));
+    };
+    let port = Object(Some(port));
+    let number = port.parse("$", "a number up to 65535");
+    let number = number.map_err(|error| InvalidValue::new(name, error.problem()))?;
+    Ok((number, port.parse("@enabled", "true or false")?))
 }
 
 /// The metadata that names the other services among the VIPs, for which the registry requires permissions.

@@ -5,14 +5,14 @@ use std::borrow::Cow;
 use base64::{Engine as _, engine::general_purpose::STANDARD_NO_PAD};
 use http::{
     HeaderMap, HeaderName,
-    header::{ACCEPT, AUTHORIZATION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE},
+    header::{ACCEPT, AUTHORIZATION, CONTENT_ENCODING, CONTENT_LENGTH},
     request::Parts,
 };
-use quorate_gateway::{Call, ReadBody, Reason, RequestBody, accepts_gzip, json_memory};
+use quorate_gateway::{Call, ReadBody, Reason, RequestBody, accepts_gzip};
 use quorate_model::{InstanceKey, ServiceKey};
 
 use crate::{
-    Shared, names,
+    Shared, document, names,
     refusal::Refusal,
     writer::{Encoding, Format},
 };
@@ -67,19 +67,15 @@ impl Request<'_> {
         }
     }
 
-    /// Reads a body in JSON. The memory of its parsed form counts until the request ends.
-    pub(crate) async fn json(&self, body: RequestBody) -> Result<ReadBody, Refusal> {
-        let xml = || Refusal::unsupported_body("registrations in XML are not supported: send JSON");
+    /// Reads a body in JSON or XML. The memory of its parsed form counts until the request ends.
+    pub(crate) async fn body(&self, body: RequestBody) -> Result<ReadBody, Refusal> {
         let too_long = || {
             let text = format!("the body is longer than {BODY_LEN_MAX} bytes: send less metadata");
             Refusal::new(Reason::RequestTooLarge, text)
         };
         if !matches!(self.header(&CONTENT_ENCODING).as_str(), "" | "identity") {
-            let text = "compressed bodies are not supported: send JSON without Content-Encoding";
+            let text = "compressed bodies are not supported: send JSON or XML without Content-Encoding";
             return Err(Refusal::unsupported_body(text));
-        }
-        if self.header(&CONTENT_TYPE).contains("xml") {
-            return Err(xml());
         }
         if (self.header(&CONTENT_LENGTH).parse()).is_ok_and(|len: usize| len > BODY_LEN_MAX) {
             return Err(too_long());
@@ -89,10 +85,7 @@ impl Request<'_> {
             Err(error) if error.reason() != Reason::RequestTooLarge => return Err(error.into()),
             Ok(_) | Err(_) => return Err(too_long()),
         };
-        if body.bytes().trim_ascii_start().starts_with(b"<") {
-            return Err(xml());
-        }
-        self.call.decode(json_memory(body.bytes())).await?;
+        self.call.decode(document::memory(body.bytes())).await?;
         Ok(body)
     }
 

@@ -25,7 +25,7 @@ const ATTEMPTS_MAX: usize = 64;
 /// `POST apps/APP`
 pub(crate) async fn register(request: &Request<'_>, body: RequestBody) -> Result<Response, Refusal> {
     authorize(request, ServiceAction::Register).await?;
-    let registration = Registration::parse(&request.service()?, request.json(body).await?.bytes())?;
+    let registration = Registration::parse(&request.service()?, request.body(body).await?.bytes())?;
     let now_ms = request.call.registry().clock().wall_ms();
     let plan = |before: Option<&Instance>, _: &ReadableCatalog| plan_registration(&registration, before, now_ms);
     let was_outdated = !change(request, &registration.key, plan).await?;

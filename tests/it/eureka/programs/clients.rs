@@ -21,7 +21,7 @@ const CACHED_WITHIN: Duration = Duration::from_secs(180);
 /// The time between two samples, which leaves the processors to the programs.
 pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The `durationInSecs` of the clients, which send a heartbeat each second.
+/// The TTL of the leases of the clients, which is twice their `durationInSecs`. They send a heartbeat each second.
 pub(super) const DURATION_S: u64 = 10;
 
 /// How the clients reach the members.
@@ -114,7 +114,7 @@ impl Clients {
         let credentials = settings.token.map_or(String::new(), |token| format!("any:{token}@"));
         let arguments = |script, proxy| {
             let urls = settings.urls(&credentials, proxy);
-            let options = json!({"urls": urls, "ip": ip, "registers": settings.registers, "durationS": DURATION_S});
+            let options = json!({"urls": urls, "ip": ip, "registers": settings.registers, "durationS": DURATION_S / 2});
             [format!("{SCRIPTS}/{script}"), options.to_string()]
         };
         let clients = Self {

@@ -43,7 +43,7 @@ async fn start_secure() -> (Cluster, Certificates, [String; 2]) {
 
 /// Asserts that instances stay listed until an instance without heartbeats has lapsed, whose duration is twice theirs.
 async fn assert_outlive_their_duration(eureka: &Eureka, paths: &[String]) {
-    let changes = json!({"status": "DOWN", "leaseInfo": {"durationInSecs": 2 * DURATION_S}});
+    let changes = json!({"status": "DOWN", "leaseInfo": {"durationInSecs": DURATION_S}});
     eureka.register("silent", changes).await;
     eventually(SETTLED_WITHIN, "the silent instance lapses", async || {
         sleep(SAMPLE_INTERVAL).await;

@@ -180,6 +180,20 @@ fn long_removals_force_a_refresh_and_leave_a_full_delta_short() {
 }
 
 #[test]
+fn removal_follows_a_successor_at_another_endpoint() {
+    let mut catalog = Catalog::default();
+    add_and_remove(&mut catalog, native("shop", "old", |_| ()));
+    let new = native("shop", "new", |parts| {
+        parts.endpoints = endpoint("10.0.0.3", 80, "").into()
+    });
+    let (before, after) = (None, Some(ResolvedInstance::without_overrides(new)));
+    apply(&mut catalog, &InstanceChange { before, after }, Duration::ZERO);
+    let delta = fetch(&catalog, DELTA, &ReadableServices::All);
+    let actions: Vec<_> = instances(&delta).map(|it| &it["actionType"]).collect();
+    assert_eq!(actions, ["ADDED", "DELETED"]);
+}
+
+#[test]
 fn full_delta_has_the_true_hash_with_all_readable_instances_and_their_earlier_removals() {
     let mut catalog = catalog([native("shop", "kept", |_| ()), native("secret", "kept", |_| ())]);
     for (service, id) in [("shop", "removed"), ("shop", "returned"), ("secret", "removed")] {

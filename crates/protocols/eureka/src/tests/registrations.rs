@@ -53,7 +53,52 @@ fn forms_of_other_clients_are_accepted() {
     assert_eq!(fields["securePort"], json!({"$": 8443, "@enabled": "true"}));
     let in_aws = json!({"instanceId": "", "dataCenterInfo": {"name": "Amazon", "metadata": {"instance-id": "i-1"}}});
     assert_eq!(parse(&in_aws).unwrap().key.id.as_str(), "i-1");
-    assert_eq!(parse(&json!({"leaseInfo": null})).unwrap().ttl.as_ms(), 90_000);
+    assert_eq!(parse(&json!({"leaseInfo": null})).unwrap().ttl.as_ms(), 180_000);
+}
+
+#[test]
+fn registration_in_xml_is_read_like_json_and_its_only_port_needs_no_mark() {
+    let xml = r#"<?xml version="1.0"?>
+        <instance>
+          <hostName>Host-1</hostName><app>shop</app><ipAddr>10.0.0.1</ipAddr><vipAddress></vipAddress>
+          <port enabled="false"> 81 </port><securePort enabled="false">0</securePort>
+          <metadata class="java.util.Collections$EmptyMap"><team>a &amp; <![CDATA[<b>]]></team></metadata>
+        </instance>"#;
+    let parse = |body: &str| Registration::parse(&names::service("shop").unwrap(), body.as_bytes());
+    let spec = parse(xml)
+        .unwrap()
+        .spec(&crate::attributes::Attributes::default())
+        .unwrap();
+    assert_eq!(spec.endpoints().as_slice(), [endpoint("10.0.0.1", 81, "http")]);
+    assert_eq!(
+        spec.metadata().get(&"team".parse().unwrap()).unwrap().as_str(),
+        "a & <b>"
+    );
+    for (body, problem) in [
+        ("<instance>", "XML"),
+        (&"<a>".repeat(17), "nested"),
+        (r#"<!DOCTYPE a [<!ENTITY b "c">]><a>&b;</a>"#, "DOCTYPE"),
+    ] {
+        let error = parse(body).unwrap_err().to_string();
+        assert!(error.contains(problem), "{error}");
+    }
+}
+
+#[test]
+fn rare_fields_are_returned() {
+    let metadata = json!({"availability-zone": "eu-1a", "instance-id": "i-1"});
+    let in_aws = json!({"@class": "com.netflix.appinfo.AmazonInfo", "name": "Amazon", "metadata": metadata});
+    let changes = json!({"dataCenterInfo": in_aws, "countryId": 49, "sid": "s-1"});
+    let instance = registered(&changes).unwrap();
+    assert_eq!(instance.spec().locality().zone.as_ref().unwrap().as_str(), "eu-1a");
+    let fields = shown(instance);
+    for (name, value) in changes.as_object().unwrap() {
+        assert_eq!(fields[name], *value);
+    }
+    for (status, expected) in [("UP", "OUT_OF_SERVICE"), ("DOWN", "DOWN")] {
+        let overridden = parse(&json!({"status": status, "overriddenStatus": "OUT_OF_SERVICE"}));
+        assert_eq!(overridden.unwrap().attributes.status.as_str(), expected);
+    }
 }
 
 #[test]

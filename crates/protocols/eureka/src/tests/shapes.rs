@@ -10,7 +10,7 @@ use super::*;
 
 /// The fields that are texts for Spring's decoder, and that this API sends.
 const TEXTS: &str = "instanceId app appGroupName ipAddr homePageUrl statusPageUrl healthCheckUrl secureHealthCheckUrl \
-                     vipAddress secureVipAddress hostName asgName";
+                     vipAddress secureVipAddress hostName asgName sid";
 
 fn assert_spring_accepts(instance: &Value) {
     let is_integer = |value: &Value, max: i64| value.as_i64().is_some_and(|number| (-max - 1..=max).contains(&number));
