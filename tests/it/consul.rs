@@ -3,6 +3,7 @@
 mod blocking;
 mod checks;
 pub(crate) mod comparison;
+mod current_fields;
 mod discovery_programs;
 mod entries;
 mod hosts;

@@ -45,6 +45,40 @@ async fn while_waiting(api: &HttpApi, paths: &[&str], change: impl Future<Output
 }
 
 #[tokio::test]
+async fn query_for_a_missing_folder_ends_at_a_write_beside_it() {
+    let cluster = start(1, "").await;
+    let api = api(&cluster, 1);
+    let path = "/v1/kv/config/shop,prod/?recurse";
+    let query = format!("{path}&index={}", index(&api.get(path).await));
+    let writes = async {
+        wait_for_queries(&api, 1).await;
+        put_ok(&api, "/v1/kv/other/pool", 1).await;
+        put_ok(&api, "/v1/kv/config/shop/pool", 1).await;
+    };
+    let (reply, ()) = tokio::join!(api.get(&query), writes);
+    let written = index(&api.get("/v1/kv/config/shop/pool").await);
+    assert_eq!((reply.status.as_u16(), index(&reply)), (404, written));
+    assert_eq!(statistic(&api, "wakeups").await, 1);
+}
+
+#[tokio::test]
+async fn member_without_a_quorum_names_no_leader() {
+    let cluster = start(2, "").await;
+    cluster.converge(READY_WITHIN).await;
+    let api = api(&cluster, cluster.followers().await[0].number());
+    assert_ne!(api.get("/v1/status/leader").await.ok(), "");
+    cluster.leader().await.kill();
+    eventually(READY_WITHIN, "no leader is named", async || {
+        let leader = api.get("/v1/status/leader").await.ok();
+        ensure(leader == "", leader.to_string())
+    })
+    .await;
+    for path in ["/v1/catalog/services?stale", "/v1/kv/a?stale"] {
+        assert_eq!(api.get(path).await.headers["x-consul-knownleader"], "false", "{path}");
+    }
+}
+
+#[tokio::test]
 async fn queries_are_woken_only_by_changes_of_their_topics() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);

@@ -5,7 +5,7 @@ use quorate_client::model::{CopyChange, Endpoint, InstanceSpec, Origin, Revision
 use quorate_tests::Cluster;
 use serde_json::{Value, json};
 
-use super::{api, put, put_ok, register};
+use super::{api, blocking::index, put, put_ok, register};
 use crate::{
     dns::{self, DnsClient},
     eureka,
@@ -202,4 +202,22 @@ async fn imported_query_keeps_its_id_and_is_hidden_from_other_teams() {
             "{path}: {text}"
         );
     }
+}
+
+#[tokio::test]
+async fn list_waits_for_a_change_and_misses_no_deletion() {
+    let cluster = super::start(1, "").await;
+    let api = api(&cluster, 1);
+    let paths = [create(&api, template("a")).await, create(&api, template("b")).await];
+    let first = index(&api.get("/v1/query").await);
+    register(&api, json!({"Name": "unrelated"})).await;
+    let waited = api.get(&format!("/v1/query?index={first}&wait=10ms")).await;
+    assert_eq!(index(&waited), first);
+
+    let waiting = format!("/v1/query?index={first}");
+    let (one_left, _) = tokio::join!(api.get(&waiting), api.send("DELETE", &paths[0], String::new()));
+    let second = index(&one_left);
+    assert_eq!(one_left.ok().as_array().unwrap().len(), 1);
+    api.send("DELETE", &paths[1], String::new()).await;
+    assert_eq!(api.get(&format!("/v1/query?index={second}")).await.ok(), json!([]));
 }

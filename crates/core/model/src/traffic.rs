@@ -28,6 +28,9 @@ pub const WEIGHTS_KEY: &str = "quorate.weights";
 /// The metadata key with which a copy states that its source has the health `warning`.
 pub const HEALTH_KEY: &str = "quorate.health";
 
+/// Before the name of a TTL check, the metadata key with its id in the Consul API, if the file of an agent has another one.
+pub const CHECK_ID_KEY: &str = "agent-check.";
+
 /// The metadata key that each service of the Consul API has.
 pub const CONSUL_KEY: &str = "consul.attributes";
 

@@ -88,10 +88,14 @@ pub(crate) fn parse(text: &str, format: Format, origin: Origin<'_>) -> Result<De
         definitions.services.push(service);
     }
     for mut fields in root.blocks(&["check", "checks"])? {
+        let (line, service_id) = (fields.line, fields.parse("service_id")?);
+        let mut check = check::parse(fields, &mut definitions.notes)?;
+        check.consul_id = Some(check.label.clone());
+        let check = Arc::new(check);
         definitions.checks.push(SeparateCheck {
-            line: fields.line,
-            service_id: fields.parse("service_id")?,
-            check: Arc::new(check::parse(fields, &mut definitions.notes)?),
+            line,
+            service_id,
+            check,
         });
     }
     definitions.notes.extend(other_settings(root, format)?);
@@ -151,7 +155,7 @@ fn service(mut fields: Fields, origin: Origin<'_>, notes: &mut Vec<Problem>) -> 
     let (name, id): (Option<ServiceName>, Option<String>) = (fields.parse("name")?, fields.parse("id")?);
     let namespace = fields.parse("namespace")?.unwrap_or_else(|| origin.namespace.clone());
     let (parts, uses_host_address) = attributes(&mut fields, origin.file, notes)?;
-    let (mut checks, mut check_lines) = (Vec::<Arc<HostCheck>>::new(), Vec::new());
+    let (mut checks, mut check_lines) = (Vec::<HostCheck>::new(), Vec::new());
     for fields in fields.blocks(&["check", "checks"])? {
         check_lines.push(fields.line);
         let mut check = check::parse(fields, notes)?;
@@ -160,7 +164,7 @@ fn service(mut fields: Fields, origin: Origin<'_>, notes: &mut Vec<Problem>) -> 
                 .parse()
                 .map_err(invalid)?;
         }
-        checks.push(Arc::new(check));
+        checks.push(check);
         if checks.len() > limits::CHECKS_MAX {
             return Err(Problem::at(
                 line,
@@ -171,6 +175,15 @@ fn service(mut fields: Fields, origin: Origin<'_>, notes: &mut Vec<Problem>) -> 
     fields.finish("a service")?;
     let name = name.ok_or_else(|| Problem::at(line, "the service needs a name"))?;
     let id = id.unwrap_or_else(|| name.to_string());
+    let has_several = checks.len() > 1;
+    for (number, check) in (1..).zip(&mut checks) {
+        let suffix = if has_several {
+            format!(":{number}")
+        } else {
+            String::new()
+        };
+        check.consul_id.get_or_insert(format!("service:{id}{suffix}"));
+    }
     // An id is unique only on its host.
     let unique = format!("{}-{}", origin.host_name, to_name(&id, limits::NAME_LEN_MAX));
     let key = InstanceKey {
@@ -181,7 +194,7 @@ fn service(mut fields: Fields, origin: Origin<'_>, notes: &mut Vec<Problem>) -> 
     let service = Service {
         parts,
         uses_host_address,
-        checks,
+        checks: checks.into_iter().map(Arc::new).collect(),
     };
     service.spec(&placeholder(), |_| None).map_err(invalid)?;
     Ok(ServiceDefinition {
@@ -242,12 +255,9 @@ fn attributes(fields: &mut Fields, file: &str, notes: &mut Vec<Problem>) -> Resu
     for (key, node) in fields.merged("meta")?.into_entries() {
         pairs.push((key, node.into_text("meta")?));
     }
-    if let Some((_, version)) = pairs
-        .iter()
-        .find(|(key, _)| key == "version" && parts.version.is_none())
-    {
-        parts.version = version.parse().ok();
-    }
+    let meta = |name: &str| pairs.iter().find(|(key, _)| key == name).map(|(_, value)| value);
+    parts.version = parts.version.or_else(|| meta("version")?.parse().ok());
+    parts.locality.zone = parts.locality.zone.or_else(|| meta("zone")?.parse().ok());
     if weights != ExactWeights::constant(parts.weight.get().into()) {
         pairs.push((WEIGHTS_KEY.to_owned(), weights.to_string()));
     }

@@ -8,7 +8,7 @@ use std::{
 
 use quorate_model::{
     Address, Check, CheckName, CheckOptions, CheckOutput, Checks, Endpoint, InstanceKey, InstanceSpec, InvalidValue,
-    LeaseTtl, MetadataKey, Pace, Probe, ResolvedInstance, SpecParts, Verdict, limits,
+    LeaseTtl, Metadata, MetadataKey, Pace, Probe, ResolvedInstance, SpecParts, Verdict, limits, traffic::CHECK_ID_KEY,
 };
 
 /// The metadata key with the name of the file that defines an instance.
@@ -56,6 +56,8 @@ pub(crate) struct HostCheck {
     pub(crate) name: CheckName,
     /// The name as it is written, with any characters.
     pub(crate) label: String,
+    /// The id by which a program reports over the Consul API.
+    pub(crate) consul_id: Option<String>,
     pub(crate) kind: CheckKind,
     pub(crate) warning_is_critical: bool,
     /// The interval and the thresholds.
@@ -127,6 +129,15 @@ impl Service {
             (Check::new(check.name.clone(), Probe::Reported), options)
         });
         parts.checks = Checks::with_options(checks.collect())?;
+        let ids = self.checks.iter().filter_map(|check| {
+            let id = check.consul_id.clone().filter(|id| id != check.name.as_str())?;
+            matches!(check.kind, CheckKind::Ttl(..)).then(|| (format!("{CHECK_ID_KEY}{}", check.name), id))
+        });
+        let entries = parts
+            .metadata
+            .iter()
+            .map(|(key, value)| (key.to_string(), value.to_string()));
+        parts.metadata = Metadata::parse(entries.chain(ids))?;
         InstanceSpec::new(parts)
     }
 
@@ -149,6 +160,7 @@ impl Service {
         self.checks.push(Arc::new(HostCheck {
             name: MISSING_CHECK.parse().expect("it is a valid name"),
             label: MISSING_CHECK.to_owned(),
+            consul_id: None,
             kind: CheckKind::Missing(CheckOutput::from_lossy(reason).to_string()),
             warning_is_critical: false,
             pace: Pace::default(),

@@ -289,6 +289,7 @@ fn on_host(check: &Check, target: &Endpoint) -> Arc<HostCheck> {
     Arc::new(HostCheck {
         name: check.name.clone(),
         label: check.name.to_string(),
+        consul_id: None,
         warning_is_critical: false,
         kind: CheckKind::Probe(Box::new((check.probe.clone(), CheckOptions::default(), target.clone()))),
         pace: Pace::new(parts).unwrap_or(check.pace),

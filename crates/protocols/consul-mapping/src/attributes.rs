@@ -60,6 +60,9 @@ pub struct Attributes {
     /// Further addresses, by their tags.
     #[serde(skip_serializing_if = "is_default")]
     pub tagged_addresses: BTreeMap<String, TaggedAddress>,
+    /// The named ports, of which the default is the port of the service.
+    #[serde(skip_serializing_if = "is_default")]
+    pub ports: Vec<NamedPort>,
     /// `EnableTagOverride`, which is only returned.
     #[serde(skip_serializing_if = "is_default")]
     pub enable_tag_override: bool,
@@ -104,6 +107,18 @@ pub struct TaggedAddress {
     /// The port; 0 for nodes.
     #[serde(rename = "Port")]
     pub port: u16,
+}
+
+/// One of several ports of a service. In other APIs, it is an endpoint with its name as the protocol.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct NamedPort {
+    /// The name, such as `grpc`.
+    pub name: String,
+    /// The number.
+    pub port: u16,
+    /// Whether clients use it unless they name another.
+    pub default: bool,
 }
 
 /// The weights of a service.

@@ -45,6 +45,10 @@ pub fn to_spec(
     list: &[String],
     level: FeatureLevel,
 ) -> Result<InstanceSpec, InvalidValue> {
+    let mut parts = parts.clone();
+    // Spring Cloud Consul sends its zone as metadata.
+    let zone = meta.get("zone").and_then(|zone| zone.parse().ok());
+    parts.locality.zone = parts.locality.zone.or(zone);
     let build = |set: &[&str], tags: Option<Vec<String>>, tag_order: Vec<OrderedTag>| {
         let attributes = Attributes {
             tags,

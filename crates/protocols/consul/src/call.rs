@@ -142,6 +142,7 @@ impl Call {
         let WithHeader { header, value } = reading.await?;
         let view = self.view_of(value);
         self.wait_for_index(&view, needs).await;
+        let header = self.confirmed(header, mode);
         Ok(Read { view, header })
     }
 
@@ -223,7 +224,23 @@ impl Call {
         if self.origin.is_some() {
             return Vec::new();
         }
-        members::members(self.registry())
+        let mut members = members::members(self.registry());
+        if !self.has_leader() {
+            members.iter_mut().for_each(|member| member.is_leader = false);
+        }
+        members
+    }
+
+    /// Whether a quorum has recently confirmed a leader. Without a quorum, a member remembers its last leader.
+    pub(crate) fn has_leader(&self) -> bool {
+        *self.shared.readiness.borrow()
+    }
+
+    /// The header of a read, with a leader only if that still leads.
+    pub(crate) fn confirmed(&self, mut header: Header, mode: ReadMode) -> Header {
+        let has_quorum = matches!(mode, ReadMode::Default | ReadMode::Consistent) || self.has_leader();
+        header.leader.take_if(|_| !has_quorum);
+        header
     }
 
     /// The node that comes first in lists.

@@ -10,7 +10,7 @@ use quorate_consul_mapping::{
     attributes::{self, Attributes, ServiceId},
     names,
 };
-use quorate_model::{Address, InstanceKey, Port, ResolvedInstance};
+use quorate_model::{Address, CheckName, InstanceKey, Port, ResolvedInstance};
 
 use crate::{
     call::{Call, Needs},
@@ -89,6 +89,17 @@ pub(crate) async fn check_to_change(call: &Call, view: &View, id: &str) -> Resul
     let found = nearest_to_change(call, view, own, |entries| &entries.checks, id).await?;
     ensure_check_in_view(&found, id)?;
     Ok(found)
+}
+
+/// The TTL checks with this id in instances of other APIs, such as those of `quorate agent`, on the node of the client.
+/// A check of this API hides them.
+pub(crate) fn foreign_ttl_checks(call: &Call, view: &View, id: &str) -> Vec<(ResolvedInstance, CheckName)> {
+    if view.changeable(&check_on(call, view, &call.agent, id)).next().is_some() {
+        return Vec::new();
+    }
+    let keys = keys_on(call, view, &call.agent, None);
+    let with_check = |instance| checks::foreign_ttl_check(&instance, id).map(|name| (instance, name));
+    view.changeable(&keys).filter_map(with_check).collect()
 }
 
 /// Lets a write run again if the index has a check that is newer than its view. The plan would leave the check as it is.

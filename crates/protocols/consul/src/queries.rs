@@ -1,4 +1,6 @@
-//! `/v1/query`: prepared queries. Their reads do not block.
+//! `/v1/query`: prepared queries. Executions do not block.
+
+mod blocking;
 
 use std::sync::{Arc, PoisonError};
 
@@ -30,6 +32,8 @@ use crate::{
     reply::{self, Reply},
     request::parameters::ReadMode,
 };
+
+pub(crate) use blocking::LastChange;
 
 /// The response to an execution. Its instances are translated one at a time.
 #[derive(Serialize)]
@@ -84,7 +88,7 @@ async fn change(call: &Call, definition: Option<QueryDefinition>) -> Result<(), 
 
 /// The queries that the client may read.
 pub(crate) async fn list(call: Arc<Call>) -> Result<Response, Refusal> {
-    let read = begin(&call).await?;
+    let read = blocking::wait(&call, begin(&call).await?).await?;
     let response = respond(call, read, |call, view| {
         let all = view.0.all_queries().after(None);
         let readable = all.filter(|stored| view.0.may_read_query(stored));
@@ -97,8 +101,10 @@ pub(crate) async fn list(call: Arc<Call>) -> Result<Response, Refusal> {
 /// Reads, executes or explains one query.
 pub(crate) async fn get(call: Arc<Call>) -> Result<Response, Refusal> {
     let read = begin(&call).await?;
-    let (catalog, not_found) = (&read.view.0, || Refusal::not_found("Query not found"));
+    let not_found = || Refusal::not_found("Query not found");
     let Some((name, action @ ("execute" | "explain"))) = call.argument.rsplit_once('/') else {
+        let read = blocking::wait(&call, read).await?;
+        let catalog = &read.view.0;
         let stored = catalog.all_queries().get(call.argument.parse()?);
         let stored = stored.filter(|it| catalog.may_read_query(it)).ok_or_else(not_found)?;
         let body = [to_json(stored, &Query::of(stored)?)];
@@ -107,7 +113,7 @@ pub(crate) async fn get(call: Arc<Call>) -> Result<Response, Refusal> {
     if call.parameters.boolean("connect")? {
         return Err(Refusal::unsupported("the service mesh"));
     }
-    let stored = catalog.all_queries().find(name).ok_or_else(not_found)?;
+    let stored = read.view.0.all_queries().find(name).ok_or_else(not_found)?;
     let query = if queries::has_regexp(stored) {
         let worker = call.admitted.worker().await?;
         let (stored, name) = (stored.clone(), name.to_owned());

@@ -13,10 +13,10 @@ use std::{sync::Arc, time::Duration};
 use axum::response::{IntoResponse as _, Response};
 use http::StatusCode;
 use quorate_consul_mapping::attributes::SERVICES;
-use quorate_model::{ReadableServices, Revision};
+use quorate_model::{ReadableServices, Revision, WatchScope};
 use quorate_registry::{Cache, Watching};
 use serde_json::Value as Json;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
     call::{Call, Needs, Read},
@@ -37,6 +37,10 @@ pub(crate) use cache::{CACHE_LEN_MAX, ResponseCache};
 
 /// How long a read that also works without a quorum waits for one, and the pause between two attempts to reach one.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How long a blocking query waits for its member to reach a leader again, as after a pause of its process. The holder of
+/// a lock gives up at the first error.
+const RECONNECT_TIME: Duration = Duration::from_secs(3);
 
 /// Responds with the JSON from `render`. If the client sends an index, first waits until the topic has changed since.
 ///
@@ -75,6 +79,7 @@ async fn query_cached(
             record_cached(call, &topic);
         }
         let Read { view, header } = wait(call, &topic, shape, options).await?;
+        let filtered = reply::filtered_header(is_filtered(call, &view, &topic));
         let (revision, topic) = (view.0.revision(), visible_topic(call, &view, &topic));
         let changed = call.shared.index.entries().topics.last_change(&topic);
         let body = cache::body(call, view, (&topic, changed), move |call, view, previous| {
@@ -89,6 +94,7 @@ async fn query_cached(
         let len = body.len();
         Ok((
             headers,
+            filtered,
             reply::json_response(call, len, call.admitted.respond_shared(body)?),
         )
             .into_response())
@@ -97,6 +103,14 @@ async fn query_cached(
         StatusCode::INTERNAL_SERVER_ERROR => refusal.of_query(),
         _ => refusal,
     })
+}
+
+/// Whether rules may hide a part of the response. Whether they do would reveal that a service exists.
+fn is_filtered(call: &Call, view: &View, topic: &Topic) -> bool {
+    match topic.service_name() {
+        Some(_) => !view.may_read_service(&call.argument),
+        None => *topic != Topic::Constant && !view.0.readable().covers(&WatchScope::Namespace(SERVICES.clone())),
+    }
 }
 
 /// Counts the client among the callers of a service, or among the readers of all checks.
@@ -207,8 +221,12 @@ pub(crate) async fn wait_for_isolation(call: &Call, mode: ReadMode) -> Refusal {
     let mut readiness = call.shared.readiness.clone();
     loop {
         drop(readiness.wait_for(|is_ready| !is_ready).await);
-        if let Err(refusal) = call.read(mode, Needs::Nothing).await {
-            return refusal;
+        let until = Instant::now() + RECONNECT_TIME;
+        while let Err(refusal) = call.read(mode, Needs::Nothing).await {
+            if Instant::now() >= until {
+                return refusal;
+            }
+            sleep(QUORUM_TIMEOUT).await;
         }
         sleep(QUORUM_TIMEOUT).await;
     }

@@ -96,6 +96,11 @@ pub(crate) fn query_headers(index: Revision, header: &Header, options: ReadOptio
     (headers, leader, options.is_cached.then_some([("x-cache", "MISS")]))
 }
 
+/// The header by which clients tell a missing rule from a missing result.
+pub(crate) fn filtered_header(is_filtered: bool) -> impl IntoResponseParts {
+    is_filtered.then_some([("x-consul-results-filtered-by-acls", "true")])
+}
+
 /// The headers that show how current a read is.
 pub(crate) fn leader_headers(has_leader: bool, age_ms: u128) -> impl IntoResponseParts {
     [

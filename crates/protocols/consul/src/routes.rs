@@ -50,6 +50,9 @@ const OF_LOCKS: [&str; 3] = [KEYS, "/v1/session/", "/v1/txn"];
 /// The beginnings of the paths whose reads can name an origin.
 const OF_CATALOG: [&str; 2] = ["/v1/catalog/", "/v1/health/"];
 
+/// The health indicator of Spring reads these paths without its token. They reveal nothing of the catalog.
+const OF_HEALTH_INDICATOR: [&str; 2] = ["/v1/status/leader", "/v1/catalog/services"];
+
 /// Responds to a request.
 type Handler = fn(Arc<Call>) -> BoxFuture<'static, Result<Response, Refusal>>;
 
@@ -78,6 +81,8 @@ macro_rules! routes {
 
 const ROUTES: &[Route] = routes![
     GET "/v1/agent/self" "Consul.AgentSelf" Unary TOKEN agent::own,
+    GET "/v1/agent/host" "Consul.AgentHost" Unary TOKEN agent::host,
+    GET "/v1/agent/version" "Consul.AgentVersion" Unary TOKEN agent::version,
     GET "/v1/agent/members" "Consul.AgentMembers" Unary TOKEN agent::members,
     GET "/v1/agent/services" "Consul.AgentServices" Unary TOKEN agent::services,
     GET "/v1/agent/service/" "Consul.AgentService" Unary TOKEN agent::service,
@@ -136,7 +141,7 @@ const ROUTES: &[Route] = routes![
 ];
 
 /// Parts of Consul that Quorate does not have, by the beginnings of their paths.
-const UNSUPPORTED: [(&str, &str); 14] = [
+const UNSUPPORTED: [(&str, &str); 13] = [
     ("/v1/event/fire/", "events"),
     ("/v1/snapshot", "Consul's snapshots (use `quorate snapshot`)"),
     ("/v1/config", "configuration entries"),
@@ -153,7 +158,6 @@ const UNSUPPORTED: [(&str, &str); 14] = [
         "/v1/agent/metrics",
         "Consul's metrics (see /metrics at the client port)",
     ),
-    ("/v1/agent/host", "facts about the host"),
     ("/v1/operator/", "this operation (use the `quorate` command)"),
     ("/v1/coordinate/update", "network coordinates"),
     ("/v1/internal/", "Consul's web interface"),
@@ -315,7 +319,14 @@ impl Route {
         }
         let mut credentials = Credentials::of_request(&head);
         credentials.token = token(&head, parameters.as_ref().ok(), credentials.token);
-        let admitted = shared.gateway.admit(self.operation(), credentials, None).await?;
+        let mut operation = self.operation();
+        // A watcher without a token gets an error, because it would wait for nothing.
+        let blocks = parameters.as_ref().is_ok_and(|all| all.has("index"));
+        let is_anonymous = || credentials.token.is_none() && !shared.gateway.has_default_token();
+        if OF_HEALTH_INDICATOR.contains(&self.path) && !blocks && is_anonymous() {
+            operation.requirement = Requirement::Nothing;
+        }
+        let admitted = shared.gateway.admit(operation, credentials, None).await?;
         let responding = async {
             let target = (argument, parameters?);
             // A blocking query would retain its body for minutes.

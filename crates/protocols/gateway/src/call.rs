@@ -121,6 +121,11 @@ impl Call {
         self.0.address
     }
 
+    /// Whether access is enforced, and the caller has no valid token. Only an operation that requires nothing admits it.
+    pub fn lacks_token(&self) -> bool {
+        self.0.is_enforced && !crate::gateway::has_valid_token(self.registry())
+    }
+
     /// The client that has to read the response.
     pub fn recipient(&self) -> Recipient {
         Recipient {

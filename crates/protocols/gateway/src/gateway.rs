@@ -235,6 +235,11 @@ impl Gateway {
         })
     }
 
+    /// Whether requests without a token get that of a file, valid or not.
+    pub fn has_default_token(&self) -> bool {
+        self.default_token.borrow().is_some()
+    }
+
     /// Refuses a request that another member has to serve.
     fn check_available(&self, operation: Operation, credentials: &Credentials<'_>) -> Result<(), Error> {
         if operation.class == Class::Exempt {
@@ -309,6 +314,6 @@ fn is_public(operation: Operation) -> bool {
     operation.class == Class::Exempt && operation.requirement == Requirement::Nothing
 }
 
-fn has_valid_token(registry: &CallerRegistry) -> bool {
+pub(crate) fn has_valid_token(registry: &CallerRegistry) -> bool {
     matches!(registry.caller_key(), CallerKey::Token(_) | CallerKey::Administrator)
 }

@@ -61,6 +61,42 @@ async fn consul_clients_have_the_permissions_of_their_tokens_or_of_the_file() {
 }
 
 #[tokio::test]
+async fn health_indicator_needs_no_token_and_lists_tell_that_rules_apply() {
+    let cluster = consul::start(1, "").await;
+    let api = consul::api(&cluster, 1);
+    consul::put_ok(&api, "/v1/agent/service/register", json!({"Name": "secret"})).await;
+    let admin = enforce(&cluster).await;
+    assert_ne!(api.get("/v1/status/leader").await.ok(), "");
+    assert_eq!(api.get("/v1/catalog/services?wait=2s").await.ok(), json!({}));
+    for path in [
+        "catalog/services?index=1",
+        "catalog/services?token=a",
+        "catalog/nodes",
+        "status/peers",
+    ] {
+        assert_eq!(api.get(&format!("/v1/{path}")).await.status, 403, "{path}");
+    }
+
+    set_role(&admin, "reader", &["read default/web", "key-read default/web/*"]).await;
+    let reader = api.with("x-consul-token", &create_token(&admin, &["reader"], 0).await.secret);
+    for (path, is_filtered) in [
+        ("health/service/secret", true),
+        ("health/service/missing", true),
+        ("health/service/web", false),
+        ("catalog/services", true),
+        ("kv/?recurse", true),
+        ("kv/web/?recurse", false),
+    ] {
+        let headers = reader.get(&format!("/v1/{path}")).await.headers;
+        assert_eq!(
+            headers.contains_key("x-consul-results-filtered-by-acls"),
+            is_filtered,
+            "{path}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn reader_sees_the_nodes_of_its_services_only_and_changes_nothing() {
     let cluster = consul::start(1, "").await;
     let admin = enforce(&cluster).await;

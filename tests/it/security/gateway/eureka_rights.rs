@@ -38,7 +38,8 @@ async fn each_route_serves_only_the_callers_with_its_rule() {
     for (name, rules) in CALLERS {
         callers.push((name, anonymous.with_password(&fixture.token(name, rules).await)));
     }
-    let revision = async || fixture.admin().get("/v1/services").await.ok()["header"]["revision"].take();
+    // The revision of the cluster also rises when it records that clients of Eureka have read it.
+    let stored = async || fixture.admin().get("/v1/services/shop/instances/a").await.ok()["instance"].take();
     anonymous.with_password(ADMIN_TOKEN).register("a", json!({})).await;
     assert_eq!(quorate_eureka::routes().count(), ROWS.len());
     for ((method, pattern, operation), (route, allowed)) in quorate_eureka::routes().zip(ROWS) {
@@ -52,7 +53,7 @@ async fn each_route_serves_only_the_callers_with_its_rule() {
             assert_eq!(reply.headers["www-authenticate"], r#"Basic realm="Quorate""#);
         }
         for (name, caller) in &callers {
-            let (before, reply) = (revision().await, caller.send(method.as_str(), &path, body()).await);
+            let (before, reply) = (stored().await, caller.send(method.as_str(), &path, body()).await);
             let (is_allowed, seen) = (allowed.contains(name), format!("{route} by {name}: {reply:?}"));
             if method == "GET" {
                 // The hash counts instances.
@@ -64,7 +65,10 @@ async fn each_route_serves_only_the_callers_with_its_rule() {
             } else if is_allowed {
                 assert!(reply.status.is_success(), "{seen}");
             } else {
-                assert!(reply.status == 403 && revision().await == before, "{seen}");
+                assert!(
+                    reply.status == 403 && before.is_object() && stored().await == before,
+                    "{seen}"
+                );
             }
         }
     }
@@ -134,7 +138,7 @@ async fn default_token_applies_only_to_clients_without_a_token_and_not_to_foreig
     eureka.register("a", json!({})).await;
     assert_eq!(eureka.status("PUT", "apps/ADS/a").await, 403);
     assert_eq!(eureka.with_password("wrong").status("GET", "apps").await, 401);
-    assert_eq!(fixture.consul().get("/v1/catalog/services").await.status, 403);
+    assert_eq!(fixture.consul().get("/v1/catalog/nodes").await.status, 403);
 
     let reader = fixture.token("reader", &["read default/shop"]).await;
     let bearer = eureka.0.with_token(&reader);
@@ -149,7 +153,7 @@ async fn default_token_applies_only_to_clients_without_a_token_and_not_to_foreig
 async fn missing_token_gets_advice_for_the_clients_of_each_api() {
     let fixture = Fixture::with_default_token("eureka_token_file").await;
     let eureka = fixture.eureka().send("GET", "apps", String::new()).await;
-    let consul = fixture.consul().get("/v1/catalog/services").await;
+    let consul = fixture.consul().get("/v1/catalog/nodes").await;
     for (reply, advice) in [(eureka, "password in the URL"), (consul, "CONSUL_HTTP_TOKEN")] {
         let text = text(&reply);
         assert!(text.contains(advice) && !text.contains("QUORATE_"), "{text}");

@@ -57,15 +57,12 @@ pub(super) fn parse(mut fields: Fields, notes: &mut Vec<Problem>) -> Result<Host
         return Err(Problem::at(line, "warning_is_critical does not apply to a TTL check"));
     }
     fields.finish("a check")?;
+    let consul_id = names[..2].iter().flatten().next().cloned();
     let label = names.into_iter().flatten().next();
     let label = label.unwrap_or_else(|| kind_name.to_owned());
     let name = to_name(&label, NAME_LEN_MAX);
     let requested_ms = match (&kind, interval) {
-        (CheckKind::Ttl(..), _) => {
-            let text = format!("report this TTL check with `quorate report --check {name}`, not over the Consul API");
-            notes.push(Problem::at(line, text));
-            limits::CHECK_INTERVAL_MS_MIN
-        }
+        (CheckKind::Ttl(..), _) => limits::CHECK_INTERVAL_MS_MIN,
         (_, Some(interval)) => u64::try_from(interval.as_millis()).unwrap_or(u64::MAX),
         (_, None) => return Err(Problem::at(line, "the check needs an interval, such as \"10s\"")),
     };
@@ -86,6 +83,7 @@ pub(super) fn parse(mut fields: Fields, notes: &mut Vec<Problem>) -> Result<Host
     Ok(HostCheck {
         name: name.parse().map_err(invalid)?,
         label,
+        consul_id,
         kind,
         warning_is_critical,
         pace: Pace::new(parts).map_err(invalid)?,

@@ -86,6 +86,9 @@ pub(crate) struct Service {
     tagged_addresses: BTreeMap<String, TaggedAddress>,
     #[serde(deserialize_with = "if_valid")]
     weights: Weights,
+    /// The fields `Region` and `Zone`.
+    #[serde(skip_serializing, deserialize_with = "if_valid")]
+    locality: BTreeMap<String, String>,
     enable_tag_override: bool,
     #[serde(skip_serializing)]
     modify_index: u64,
@@ -241,7 +244,9 @@ impl Entry {
             port: port.to_string().parse()?,
             protocol: None,
         };
-        let parts = SpecParts::new(endpoint.into());
+        let mut parts = SpecParts::new(endpoint.into());
+        parts.locality.region = service.locality.get("Region").and_then(|it| it.parse().ok());
+        parts.locality.zone = service.locality.get("Zone").and_then(|it| it.parse().ok());
         tags::to_spec(&parts, &service.meta, &attributes, &service.tags, FeatureLevel::NEWEST)
     }
 }
@@ -289,6 +294,7 @@ impl Service {
             id: Self::id_of(key),
             name: names::decode(key.0.as_str()),
             kind: String::new(),
+            locality: BTreeMap::new(),
             tags,
             meta,
             address: endpoint.address.to_string(),

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use quorate_model::{
     Revision,
-    keys::{ConsulSessionId, KeyScope},
+    keys::{ConsulSessionId, KeyPrefix, KeyScope},
 };
 use quorate_registry::{Awaited, Header, ReadableKeys, Waiter, WithHeader};
 use quorate_state::LeaseRecord;
@@ -69,7 +69,7 @@ async fn wait(
         return read(call, target, ReadMode::Stale).await;
     }
     let awaited = match target {
-        Target::Keys(scope) => Awaited::Keys(first.keys.visible(scope)),
+        Target::Keys(scope) => Awaited::Keys(first.keys.visible(&followed(&first.keys, scope))),
         Target::Session(_) | Target::Sessions => Awaited::Sessions,
     };
     // A waiting query retains no state.
@@ -125,15 +125,34 @@ async fn read(call: &Call, target: &Target, mode: ReadMode) -> Result<Current, R
     let reading = (call.registry()).readable_keys(scope, mode.into(), call.admitted.next_step());
     let WithHeader { header, value: keys } = reading.await?;
     let changed = match target {
-        Target::Keys(scope) => match keys.last_change(scope, EXAMINED_MAX) {
-            Some(changed) => changed,
-            None => Box::pin(last_change_of_many(call, keys.clone(), scope.clone())).await?,
-        },
+        Target::Keys(scope) => {
+            let followed = followed(&keys, scope);
+            match keys.last_change(&followed, EXAMINED_MAX) {
+                Some(changed) => changed,
+                // A missing prefix is not worth the scan of a large folder.
+                None if followed != *scope => keys.revision(),
+                None => Box::pin(last_change_of_many(call, keys.clone(), followed)).await?,
+            }
+        }
         Target::Session(id) => (keys.session(*id)).map_or(keys.sessions_changed_at(), LeaseRecord::changed_at),
         Target::Sessions => keys.sessions_changed_at(),
     };
     let index = changed.max(Revision::new(1));
+    let header = call.confirmed(header, mode);
     Ok(Current { keys, header, index })
+}
+
+/// The scope whose changes end a query. A prefix without keys follows the folder that contains it: Spring waits for its
+/// folders one after another, and most of them do not exist.
+fn followed(keys: &ReadableKeys, scope: &KeyScope) -> KeyScope {
+    let is_missing = scope.range.is_prefix() && keys.list(scope, |entries| entries.next().is_none());
+    let name = scope.range.as_str();
+    let end = name.trim_end_matches('/').rfind('/').filter(|_| is_missing);
+    let folder = end.and_then(|end| name[..=end].parse::<KeyPrefix>().ok());
+    folder.map_or_else(
+        || scope.clone(),
+        |folder| KeyScope::new(scope.namespace.clone(), folder),
+    )
 }
 
 async fn last_change_of_many(call: &Call, keys: ReadableKeys, scope: KeyScope) -> Result<Revision, Refusal> {

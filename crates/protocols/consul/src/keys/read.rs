@@ -56,6 +56,7 @@ pub(crate) async fn get(call: Arc<Call>) -> Result<Response, Refusal> {
         Shape::Entries
     };
     let Current { keys, header, index } = blocking::query(&call, &Target::Keys(scope.clone()), options).await?;
+    let filtered = reply::filtered_header(is_tree && keys.visible(&scope) != [scope.clone()]);
     let first = keys.list(&scope, |entries| {
         entries.next().map(|entry| entry.shared_value().bytes().clone())
     });
@@ -77,7 +78,7 @@ pub(crate) async fn get(call: Arc<Call>) -> Result<Response, Refusal> {
             reply::json_response(&call, body.len(), call.admitted.respond_shared(body)?)
         }
     };
-    Ok((reply::query_headers(index, &header, options), response).into_response())
+    Ok((reply::query_headers(index, &header, options), filtered, response).into_response())
 }
 
 fn is_short(keys: &ReadableKeys, scope: &KeyScope, shape: Shape) -> bool {

@@ -2,7 +2,8 @@
 
 use quorate_consul_mapping::attributes::Attributes;
 use quorate_model::{
-    Availability, CheckName, CheckOutput, Health, Liveness, Probe, ResolvedInstance, traffic::Impairment,
+    Availability, CheckName, CheckOutput, Health, Liveness, Probe, ResolvedInstance,
+    traffic::{CHECK_ID_KEY, Impairment},
 };
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -47,6 +48,22 @@ pub(crate) fn id(service: &str, name: &str, attributes: &Attributes) -> String {
         None if name == DEFAULT => default_id(service, None),
         None => name.to_owned(),
     }
+}
+
+/// The TTL check with this id, in an instance of another API.
+pub(crate) fn foreign_ttl_check(instance: &ResolvedInstance, id: &str) -> Option<CheckName> {
+    let spec = instance.spec();
+    let listed = default_id(instance.key().id.as_str(), None);
+    let has_id = |name: &CheckName| {
+        let mut entries = spec.metadata().iter();
+        let of_file = entries.find(|(key, _)| key.as_str().strip_prefix(CHECK_ID_KEY) == Some(name.as_str()));
+        id == of_file.map_or(name.as_str(), |(_, id)| id.as_str()) || id == format!("{listed}:{name}")
+    };
+    let mut checks = spec.checks().iter().enumerate();
+    let found = checks.find(|(index, check)| spec.checks().options(*index).ttl.is_some() && has_id(&check.name));
+    found
+        .filter(|_| Attributes::of(instance).is_none())
+        .map(|(_, check)| check.name.clone())
 }
 
 /// The checks of a service, or of a node if `service_id` is empty. Instances of other APIs have no attributes.

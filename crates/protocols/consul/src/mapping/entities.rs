@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use quorate_consul_mapping::attributes::{TaggedAddress, Weights};
-use quorate_model::{Instance, traffic::NodeHealth};
+use quorate_consul_mapping::attributes::{NamedPort, TaggedAddress, Weights};
+use quorate_model::{Instance, Locality, traffic::NodeHealth};
 use serde_json::{Value as Json, json};
 
 /// The type of checks that show that a service or a node gets no traffic.
@@ -49,6 +49,8 @@ pub(crate) struct Service {
     pub(crate) meta: BTreeMap<String, String>,
     pub(crate) address: String,
     pub(crate) port: u16,
+    pub(crate) ports: Vec<NamedPort>,
+    pub(crate) locality: Locality,
     pub(crate) tagged_addresses: BTreeMap<String, TaggedAddress>,
     pub(crate) weights: Weights,
     pub(crate) enable_tag_override: bool,
@@ -171,6 +173,19 @@ impl Service {
             .map(|check| check.to_json(&self.node.name, Some(self)))
     }
 
+    fn ports_json(&self) -> Json {
+        json!(Some(&self.ports).filter(|ports| !ports.is_empty()))
+    }
+
+    fn locality_json(&self) -> Json {
+        let Locality { region, zone } = &self.locality;
+        let region = region.as_ref().map_or("", |region| region.as_str());
+        match zone.as_ref().map_or("", |zone| zone.as_str()) {
+            "" if region.is_empty() => Json::Null,
+            zone => json!({ "Region": region, "Zone": zone }),
+        }
+    }
+
     /// The shape within a node.
     pub(crate) fn node_json(&self) -> Json {
         let mut value = without_null(json!({
@@ -180,6 +195,8 @@ impl Service {
             "Address": self.address,
             "TaggedAddresses": null_if_empty(&self.tagged_addresses),
             "Port": self.port,
+            "Ports": self.ports_json(),
+            "Locality": self.locality_json(),
             "Weights": self.weights,
             "EnableTagOverride": self.enable_tag_override,
             "Proxy": proxy(),
@@ -215,6 +232,7 @@ impl Service {
             "ServiceWeights": self.weights,
             "ServiceMeta": self.meta,
             "ServicePort": self.port,
+            "ServiceLocality": self.locality_json(),
             "ServiceEnableTagOverride": self.enable_tag_override,
             "ServiceProxy": proxy(),
             "ServiceConnect": {},
@@ -233,6 +251,8 @@ impl Service {
             "Tags": self.tags,
             "Meta": self.meta,
             "Port": self.port,
+            "Ports": self.ports_json(),
+            "Locality": self.locality_json(),
             "Address": self.address,
             "TaggedAddresses": null_if_empty(&self.tagged_addresses),
             "Weights": self.weights,

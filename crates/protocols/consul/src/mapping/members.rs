@@ -85,15 +85,11 @@ pub(crate) fn services(members: &[Member], view: &View) -> Vec<Service> {
                 format!("{SERVICE}-{}", member.id)
             },
             name: SERVICE.to_owned(),
-            tags: Vec::new(),
             meta: BTreeMap::from([("version".to_owned(), VERSION.to_owned())]),
-            address: String::new(),
             port: member.peer_port,
-            tagged_addresses: BTreeMap::new(),
             weights: Weights { passing: 1, warning: 1 },
-            enable_tag_override: false,
-            checks: Vec::new(),
             indexes: Indexes { create: 1, modify: 1 },
+            ..Service::default()
         }
     });
     services.collect()

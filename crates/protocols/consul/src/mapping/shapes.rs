@@ -8,9 +8,9 @@ use super::entities::{Check, Node, Service};
 
 pub(crate) static NODE: LazyLock<Json> = LazyLock::new(|| service().node.to_json());
 pub(crate) static CHECK: LazyLock<Json> = LazyLock::new(|| Check::default().to_json("", Some(&service())));
-pub(crate) static AGENT_SERVICE: LazyLock<Json> = LazyLock::new(|| with_mesh(service().agent_json(), ""));
-pub(crate) static NODE_SERVICE: LazyLock<Json> = LazyLock::new(|| with_mesh(service().node_json(), ""));
-pub(crate) static CATALOG_SERVICE: LazyLock<Json> = LazyLock::new(|| with_mesh(service().catalog_json(), "Service"));
+pub(crate) static AGENT_SERVICE: LazyLock<Json> = LazyLock::new(|| with_omitted(service().agent_json(), ""));
+pub(crate) static NODE_SERVICE: LazyLock<Json> = LazyLock::new(|| with_omitted(service().node_json(), ""));
+pub(crate) static CATALOG_SERVICE: LazyLock<Json> = LazyLock::new(|| with_omitted(service().catalog_json(), "Service"));
 pub(crate) static HEALTH_SERVICE: LazyLock<Json> =
     LazyLock::new(|| json!({ "Node": *NODE, "Service": *NODE_SERVICE, "Checks": [*CHECK] }));
 
@@ -33,8 +33,10 @@ fn any_key<V: Default>() -> BTreeMap<String, V> {
     BTreeMap::from([(String::new(), V::default())])
 }
 
-/// Adds the fields by which clients exclude proxies. Responses omit them.
-fn with_mesh(mut service: Json, prefix: &str) -> Json {
+/// Adds the fields that responses omit, such as those by which clients exclude proxies.
+fn with_omitted(mut service: Json, prefix: &str) -> Json {
+    service[format!("{prefix}Locality")] = json!({ "Region": "", "Zone": "" });
+    service[format!("{prefix}Ports")] = json!([{ "Name": "", "Port": 0, "Default": false }]);
     service[format!("{prefix}Kind")] = "".into();
     service[format!("{prefix}Connect")] = json!({ "Native": false });
     service[format!("{prefix}Proxy")] = json!({ "DestinationServiceName": "", "DestinationServiceID": "" });

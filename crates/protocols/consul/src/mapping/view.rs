@@ -301,6 +301,8 @@ pub(crate) fn registration(instance: &ResolvedInstance, node: &Arc<Node>) -> Ser
         meta,
         address,
         port,
+        ports: attributes.ports,
+        locality: instance.spec().locality().clone(),
         tagged_addresses,
         weights,
         enable_tag_override: attributes.enable_tag_override,

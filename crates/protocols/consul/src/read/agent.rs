@@ -85,6 +85,17 @@ pub(crate) async fn own(call: Arc<Call>) -> Result<Response, Refusal> {
     respond(&call, render).await
 }
 
+/// Only the name of the host. Some clients select a member by the success of this request.
+pub(crate) async fn host(call: Arc<Call>) -> Result<Response, Refusal> {
+    let facts = json!({ "Host": { "hostname": call.agent }, "CPU": null, "Memory": null, "Disk": null });
+    respond(&call, |_| Reply::json(&call, &facts)).await
+}
+
+pub(crate) async fn version(call: Arc<Call>) -> Result<Response, Refusal> {
+    let version = json!({ "HumanVersion": VERSION, "SHA": "", "BuildDate": "", "FIPS": "" });
+    respond(&call, |_| Reply::json(&call, &version)).await
+}
+
 pub(crate) async fn members(call: Arc<Call>) -> Result<Response, Refusal> {
     let render = |_: &View| {
         let members = call.members();

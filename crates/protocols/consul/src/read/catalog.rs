@@ -2,13 +2,14 @@
 
 use std::{collections::BTreeSet, iter, sync::Arc};
 
-use axum::response::Response;
+use axum::response::{IntoResponse as _, Response};
 use serde::Serialize;
 use serde_json::{Value as Json, json};
 
 use super::{list::List, query, query_list, query_nothing, respond_with_list};
 use crate::{
     call::{Call, Needs},
+    headers::INDEX,
     index::{Entries, Table, Topic},
     json, lookup,
     mapping::{
@@ -18,7 +19,7 @@ use crate::{
         weights::WeightUnit,
     },
     refusal::Refusal,
-    reply::Reply,
+    reply::{self, Reply},
 };
 
 #[derive(Serialize)]
@@ -48,6 +49,14 @@ pub(crate) async fn list_nodes(call: Arc<Call>) -> Result<Response, Refusal> {
 
 /// The names of all services with their tags.
 pub(crate) async fn services(call: Arc<Call>) -> Result<Response, Refusal> {
+    if call.admitted.lacks_token() {
+        let headers = (
+            [(INDEX, "1")],
+            reply::leader_headers(call.has_leader(), 0),
+            reply::filtered_header(true),
+        );
+        return Ok((headers, Reply::json(&call, &json!({}))?.send(&call)?).into_response());
+    }
     query_list(&call, Topic::Registrations, List::Names).await
 }
 

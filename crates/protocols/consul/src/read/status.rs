@@ -17,7 +17,11 @@ use crate::{
 };
 
 pub(crate) async fn leader(call: Arc<Call>) -> Result<Response, Refusal> {
-    respond(&call, |_| Reply::json(&call, &members::leader_address(&call.members()))).await
+    let reply = || Reply::json(&call, &members::leader_address(&call.members()));
+    if call.admitted.lacks_token() {
+        return reply()?.send(&call);
+    }
+    respond(&call, |_| reply()).await
 }
 
 pub(crate) async fn peers(call: Arc<Call>) -> Result<Response, Refusal> {

@@ -89,7 +89,8 @@ fn finish(call: &Call, mut fields: Fields) -> Result<String, Refusal> {
     let (node, datacenter) = (fields.text("Node")?, fields.text("Datacenter")?);
     take_scope(&mut fields)?;
     // Python clients repeat their token in the body.
-    fields.ignore(&["WriteRequest", "Token", "Locality"]);
+    fields.ignore(&["WriteRequest", "Token"]);
+    fields.refuse(&["Locality"], "this field of a node; set it in the service")?;
     fields.finish()?;
     if node.is_empty() {
         return Err(Refusal::internal("Must provide node"));

@@ -160,7 +160,7 @@ impl Parameters {
 
     /// Refuses requests for other namespaces and partitions.
     pub(crate) fn check_namespace(&self) -> Result<(), Refusal> {
-        for name in ["ns", "partition"] {
+        for name in ["ns", "partition", "sameness-group"] {
             if self
                 .get(name)
                 .is_some_and(|value| !["", "default", "*"].contains(&value))

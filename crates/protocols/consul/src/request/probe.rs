@@ -72,7 +72,14 @@ impl ActiveProbe {
 
 impl ProbeFields {
     pub(super) fn take(fields: &mut Fields) -> Result<Self, Refusal> {
-        fields.ignore(&["OutputMaxSize", "FailuresBeforeWarning", "TCPUseTLS", "H2PingUseTLS"]);
+        fields.ignore(&["OutputMaxSize", "H2PingUseTLS"]);
+        fields.refuse(&["TCPUseTLS"], "this kind of check")?;
+        let fall = fields.integer("FailuresBeforeCritical")?;
+        if (1..fall).contains(&fields.integer("FailuresBeforeWarning")?) {
+            return Err(Refusal::unsupported(
+                "a warning before the failure of a check (FailuresBeforeWarning)",
+            ));
+        }
         Ok(Self {
             http: fields.text("HTTP")?,
             method: fields.text("Method")?.to_ascii_uppercase(),
@@ -87,7 +94,7 @@ impl ProbeFields {
             interval: fields.duration("Interval")?,
             timeout: fields.duration("Timeout")?,
             rise: fields.integer("SuccessBeforePassing")?,
-            fall: fields.integer("FailuresBeforeCritical")?,
+            fall,
         })
     }
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
-use quorate_consul_mapping::attributes::{NO_PORT, TaggedAddress, Weights};
+use quorate_consul_mapping::attributes::{NO_PORT, NamedPort, TaggedAddress, Weights};
 use quorate_model::{Address, Port, limits};
 
 use super::{check::CheckDefinition, fields::Fields};
@@ -19,6 +19,7 @@ pub(crate) struct ServiceDefinition {
     pub(crate) address: String,
     /// 0 if it has none.
     pub(crate) port: u16,
+    pub(crate) ports: Vec<NamedPort>,
     pub(crate) tagged_addresses: BTreeMap<String, TaggedAddress>,
     pub(crate) enable_tag_override: bool,
     pub(crate) weights: Option<Weights>,
@@ -96,7 +97,16 @@ impl ServiceDefinition {
         self.tags = fields.texts("Tags")?;
         self.meta = fields.map("Meta")?;
         self.address = fields.text("Address")?;
-        self.port = port(fields)?;
+        self.ports = named_ports(fields.objects("Ports")?)?;
+        self.port = match (port(fields)?, self.ports.iter().find(|named| named.default)) {
+            (port, None) => port,
+            (port, Some(named)) if [0, named.port].contains(&port) => named.port,
+            (_, Some(_)) => {
+                return Err(Refusal::bad_request(
+                    "Invalid Ports: Port differs from the default port",
+                ));
+            }
+        };
         self.enable_tag_override = fields.boolean("EnableTagOverride")?;
         self.tagged_addresses = tagged_addresses(fields.object("TaggedAddresses")?)?;
         // For the catalog, the Go client sends zeros if the program sets no weights.
@@ -110,7 +120,7 @@ impl ServiceDefinition {
             return Err(Refusal::unsupported("the service mesh (Connect)"));
         }
         fields.refuse(&["Kind", "Proxy"], "the service mesh")?;
-        fields.refuse(&["SocketPath", "Ports"], "this kind of address")?;
+        fields.refuse(&["SocketPath"], "this kind of address")?;
         take_scope(fields)
     }
 
@@ -157,6 +167,28 @@ pub(super) fn take_scope(fields: &mut Fields) -> Result<(), Refusal> {
 fn port(fields: &mut Fields) -> Result<u16, Refusal> {
     let port = fields.integer("Port")?;
     u16::try_from(port).map_err(|_| Refusal::bad_request(format!("Invalid port: {port}")))
+}
+
+fn named_ports(list: Vec<Fields>) -> Result<Vec<NamedPort>, Refusal> {
+    let mut ports = Vec::<NamedPort>::new();
+    for mut fields in list.into_iter().take(limits::ENDPOINTS_MAX + 1) {
+        let named = NamedPort {
+            name: fields.text("Name")?,
+            port: port(&mut fields)?,
+            default: fields.boolean("Default")?,
+        };
+        fields.finish()?;
+        if named.name.is_empty() || named.port == 0 || ports.iter().any(|other| other.name == named.name) {
+            return Err(Refusal::bad_request(
+                "Invalid Ports: each needs a name of its own and a port",
+            ));
+        }
+        ports.push(named);
+    }
+    if !ports.is_empty() && ports.iter().filter(|named| named.default).count() != 1 {
+        return Err(Refusal::bad_request("Invalid Ports: exactly one must be the default"));
+    }
+    Ok(ports)
 }
 
 fn tagged_addresses(fields: Fields) -> Result<BTreeMap<String, TaggedAddress>, Refusal> {

@@ -118,6 +118,13 @@ async fn renew_early(call: &Call, verdict: Verdict, output: &str) -> Result<bool
 /// A repeated status only renews leases.
 async fn plan_report<'a>(mut plan: Plan<'a>, verdict: Verdict, output: &str) -> Result<Plan<'a>, Refusal> {
     let id = &plan.call.argument;
+    let foreign = lookup::foreign_ttl_checks(plan.call, &plan.view, id);
+    if !foreign.is_empty() {
+        for (instance, name) in foreign {
+            plan_foreign_report(&mut plan, &instance, name, (verdict, output));
+        }
+        return Ok(plan);
+    }
     for instance in find(&plan).await? {
         if !plan.has_room(true) {
             break;
@@ -142,6 +149,21 @@ async fn plan_report<'a>(mut plan: Plan<'a>, verdict: Verdict, output: &str) -> 
         plan.restart(lease);
     }
     Ok(plan)
+}
+
+/// The lease of such an instance belongs to its agent, so a report renews only the timer of the check.
+fn plan_foreign_report(plan: &mut Plan<'_>, instance: &ResolvedInstance, name: CheckName, result: (Verdict, &str)) {
+    let (key, (verdict, output)) = (instance.key(), result);
+    let is_repeated = has_result(instance, name.as_str(), verdict);
+    match plan.view.0.check_timer(key, &name) {
+        Some(timer) if is_repeated => plan.renew(timer),
+        None if is_repeated && verdict == Verdict::Critical => {}
+        _ if plan.has_room(false) => {
+            plan.read(key);
+            plan.report(key, name, verdict, output);
+        }
+        _ => {}
+    }
 }
 
 /// The instances with the check that the path names.

@@ -180,6 +180,9 @@ impl Edit {
     pub(super) fn define(&mut self, service: &ServiceDefinition) {
         self.endpoint.host.clone_from(&service.address);
         self.endpoint.port = if service.port == 0 { NO_PORT } else { service.port }.into();
+        if !self.attributes.ports.is_empty() {
+            self.protocol = None;
+        }
         self.weight = service
             .weights
             .map(|weights| weights.passing.saturating_mul(WEIGHT_UNIT));
@@ -192,6 +195,7 @@ impl Edit {
             uses_node_address: service.address.is_empty(),
             address: spelling(&service.address),
             has_no_port: service.port == 0,
+            ports: service.ports.clone(),
             tagged_addresses: service.tagged_addresses.clone(),
             enable_tag_override: service.enable_tag_override,
             weights: service.weights,
@@ -344,6 +348,17 @@ impl Edit {
         if self.attributes.uses_node_address {
             targets[0].host.clone_from(&self.node_address);
         }
+        let mut protocols = vec![self.protocol.clone()];
+        for named in &self.attributes.ports {
+            let protocol = Some(named.name.parse()?);
+            if named.default {
+                protocols[0] = protocol;
+            } else {
+                let (host, port) = (targets[0].host.clone(), named.port.into());
+                targets.push(Target { host, port });
+                protocols.push(protocol);
+            }
+        }
         let mut checks = Vec::new();
         for (check, options, target) in &self.checks {
             let index = target.as_ref().map_or(0, |target| find_or_add(&mut targets, target));
@@ -367,7 +382,7 @@ impl Edit {
             options.remove_after = Some(RemoveAfter::from_ms(limits::REMOVE_AFTER_MS_MAX)?);
             checks.push((Check::of_host(), options));
         }
-        let protocols = iter::once(self.protocol.clone()).chain(iter::repeat(optional(CHECK_PROTOCOL)?));
+        let protocols = protocols.into_iter().chain(iter::repeat(optional(CHECK_PROTOCOL)?));
         let endpoints: Result<Vec<Endpoint>, _> = targets.iter().zip(protocols).map(endpoint).collect();
         let mut parts = SpecParts {
             endpoints: endpoints?.try_into()?,
