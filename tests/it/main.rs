@@ -8,6 +8,7 @@ mod consul;
 mod deployment;
 mod dns;
 mod eureka;
+mod frameworks;
 mod grpc_api;
 mod guarantees;
 mod http;

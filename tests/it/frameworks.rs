@@ -1,0 +1,29 @@
+//! Spring, grpc-java and go-kit on a closed cluster, with the commands and the settings of the manual.
+//!
+//! A caller calls `orders` while the first member dies and the instance `old` is replaced by `new`.
+
+mod deployment;
+mod recipe;
+
+use deployment::deploy;
+use recipe::Recipe;
+
+macro_rules! frameworks {
+    ($($name:ident: $page:literal, $heading:literal;)+) => {$(
+        #[tokio::test]
+        #[ignore = "long: frameworks"]
+        async fn $name() {
+            deploy(stringify!($name), &Recipe::read($page, $heading)).await;
+        }
+    )+};
+}
+
+// Each name is that of a folder with its program.
+frameworks! {
+    spring_4_consul: "consul-programs.md", "Spring Cloud Consul";
+    spring_3_consul: "consul-programs.md", "Spring Cloud Consul";
+    spring_4_eureka: "eureka.md", "Spring Cloud Netflix";
+    spring_3_eureka: "eureka.md", "Spring Cloud Netflix";
+    grpc_java: "xds.md", "grpc-java";
+    go_kit: "consul-programs.md", "Go";
+}
