@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"os"
 	"time"
@@ -29,6 +30,10 @@ func main() {
 	if err != nil {
 		panic(err)
 	}
+	listener, err := net.Listen("tcp", ":8080")
+	if err != nil {
+		panic(err)
+	}
 	switch name {
 	case "caller":
 		call(consul.NewInstancer(consul.NewClient(client), logger, "orders", nil, true))
@@ -42,7 +47,7 @@ func main() {
 		instance := &fargo.Instance{App: "orders", HostName: name, IPAddr: address, Port: 8080, Status: fargo.UP}
 		eureka.NewRegistrar(&connection, instance, logger).Register()
 	}
-	panic(http.ListenAndServe(":8080", http.HandlerFunc(func(response http.ResponseWriter, _ *http.Request) {
+	panic(http.Serve(listener, http.HandlerFunc(func(response http.ResponseWriter, _ *http.Request) {
 		fmt.Fprint(response, name)
 	})))
 }
