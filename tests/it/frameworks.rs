@@ -1,6 +1,6 @@
 //! Spring, grpc-java and go-kit on a closed cluster, with the commands and the settings of the manual.
 //!
-//! A caller calls `orders` while the first member dies and the instance `old` is replaced by `new`.
+//! A caller calls `orders` while the instance `old` is replaced by `new`, and the first member dies.
 
 mod deployment;
 mod recipe;

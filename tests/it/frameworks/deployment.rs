@@ -64,13 +64,21 @@ pub(super) async fn deploy(program: &str, recipe: &Recipe) {
     wait_for_response(&caller, "old").await;
     let start = caller.process.output().len();
 
-    site.cluster.member(1).kill();
+    // After the death of a member, a wait for gRPC lasts 6 minutes, which is beyond the default timeout.
+    if !recipe.is_grpc() {
+        site.cluster.member(1).kill();
+    }
     let new = site.start_instance(recipe, "new", NEW).await;
     wait_for_response(&caller, "new").await;
     site.administer(&format!("quorate drain --address {} --wait", site.ip(OLD)))
         .await;
     old.process.kill();
     sleep(Duration::from_secs(5)).await;
+    if recipe.is_grpc() {
+        site.cluster.member(1).kill();
+        old = site.start_instance(recipe, "next", OLD).await;
+        wait_for_response(&caller, "next").await;
+    }
     if recipe.properties.contains("spring.config.import") {
         site.administer("quorate key put config/orders/pool second").await;
         wait_for_response(&caller, "new second").await;
@@ -153,7 +161,7 @@ impl Site {
     /// A server of grpc-java does not register itself.
     async fn start_instance(&self, recipe: &Recipe, name: &str, host: u64) -> Program {
         let program = self.start_program(&recipe.start, name, host);
-        if recipe.start.contains("GRPC_XDS_BOOTSTRAP") {
+        if recipe.is_grpc() {
             let instance = format!("--id {name} --address {} --port 8080", self.ip(host));
             self.administer(&format!("quorate register orders {instance}")).await;
         }

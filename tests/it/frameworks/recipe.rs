@@ -14,6 +14,10 @@ pub(super) struct Recipe {
 }
 
 impl Recipe {
+    pub(super) fn is_grpc(&self) -> bool {
+        self.start.contains("GRPC_XDS_BOOTSTRAP")
+    }
+
     pub(super) fn read(page: &str, heading: &str) -> Self {
         let text = fs::read_to_string(tree::root().join("docs").join(page)).unwrap();
         let (_, rest) = text.split_once(&format!("# {heading}\n")).expect(heading);
