@@ -225,8 +225,8 @@ impl Call {
             return Vec::new();
         }
         let mut members = members::members(self.registry());
-        if !self.has_leader() {
-            members.iter_mut().for_each(|member| member.is_leader = false);
+        for member in &mut members {
+            member.is_leader &= self.has_leader();
         }
         members
     }

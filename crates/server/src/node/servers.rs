@@ -37,7 +37,7 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long an HTTP/1.1 connection stays open without a complete head. A write that meets the close fails, so clients
-/// have to close first: nginx reuses a connection for 60 s, Go for 90 s, Apache's client for 180 s, and OkHttp for 300 s.
+/// have to close first: nginx reuses a connection for 60 s, Go for 90 s, and Java's clients for up to 300 s.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(320);
 
 /// The longest head of an HTTP/1.1 request, which a connection buffers before its caller is known. Proxies such as nginx

@@ -184,7 +184,7 @@ fn removal_follows_a_successor_at_another_endpoint() {
     let mut catalog = Catalog::default();
     add_and_remove(&mut catalog, native("shop", "old", |_| ()));
     let new = native("shop", "new", |parts| {
-        parts.endpoints = endpoint("10.0.0.3", 80, "").into()
+        parts.endpoints = endpoint("10.0.0.3", 80, "").into();
     });
     let (before, after) = (None, Some(ResolvedInstance::without_overrides(new)));
     apply(&mut catalog, &InstanceChange { before, after }, Duration::ZERO);
