@@ -88,7 +88,8 @@ pub(crate) fn parse(text: &str, format: Format, origin: Origin<'_>) -> Result<De
         definitions.services.push(service);
     }
     for mut fields in root.blocks(&["check", "checks"])? {
-        let (line, service_id) = (fields.line, fields.parse("service_id")?);
+        let line = fields.line;
+        let service_id = fields.parse("service_id")?;
         let mut check = check::parse(fields, &mut definitions.notes)?;
         check.consul_id = Some(check.label.clone());
         let check = Arc::new(check);
@@ -155,7 +156,8 @@ fn service(mut fields: Fields, origin: Origin<'_>, notes: &mut Vec<Problem>) -> 
     let (name, id): (Option<ServiceName>, Option<String>) = (fields.parse("name")?, fields.parse("id")?);
     let namespace = fields.parse("namespace")?.unwrap_or_else(|| origin.namespace.clone());
     let (parts, uses_host_address) = attributes(&mut fields, origin.file, notes)?;
-    let (mut checks, mut check_lines) = (Vec::<HostCheck>::new(), Vec::new());
+    let mut checks = Vec::<HostCheck>::new();
+    let mut check_lines = Vec::new();
     for fields in fields.blocks(&["check", "checks"])? {
         check_lines.push(fields.line);
         let mut check = check::parse(fields, notes)?;

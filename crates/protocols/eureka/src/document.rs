@@ -40,7 +40,8 @@ pub(crate) fn parse(body: &[u8]) -> Result<Value, InvalidValue> {
 }
 
 fn parse_xml(body: &[u8]) -> Result<Value, String> {
-    let (mut parents, mut current) = (Vec::new(), Element::default());
+    let mut parents = Vec::new();
+    let mut current = Element::default();
     for event in ParserConfig::new().create_reader(body) {
         match event.map_err(|error| error.to_string())? {
             XmlEvent::StartElement { .. } if parents.len() == DEPTH_MAX => {

@@ -64,7 +64,9 @@ pub(super) async fn import(context: &Context, args: &KeyImportArgs) -> Result<()
             "{keys} keys do not fit into one transaction: writing {transactions}, and readers see each of them"
         ));
     }
-    let (mut total, mut done, mut before) = (None, 0, None);
+    let mut total = None;
+    let mut done = 0;
+    let mut before = None;
     for (batch, transaction) in batches.iter().zip(transactions) {
         let response = context.send_write(&args.write.wait, keys.transact(transaction)).await;
         let mut response = response.inspect_err(|_| {

@@ -28,7 +28,8 @@ pub(crate) struct LastChange(Mutex<(Queries, Revision)>);
 impl LastChange {
     /// The revision of the last change of the queries in a read, or a later one.
     fn of(&self, read: &Read) -> Revision {
-        let (queries, revision) = (read.view.0.all_queries(), read.view.0.revision());
+        let queries = read.view.0.all_queries();
+        let revision = read.view.0.revision();
         let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if revision > last.1 && *queries != last.0 {
             *last = (queries.clone(), revision);

@@ -153,7 +153,8 @@ async fn plan_report<'a>(mut plan: Plan<'a>, verdict: Verdict, output: &str) -> 
 
 /// The lease of such an instance belongs to its agent, so a report renews only the timer of the check.
 fn plan_foreign_report(plan: &mut Plan<'_>, instance: &ResolvedInstance, name: CheckName, result: (Verdict, &str)) {
-    let (key, (verdict, output)) = (instance.key(), result);
+    let key = instance.key();
+    let (verdict, output) = result;
     let is_repeated = has_result(instance, name.as_str(), verdict);
     match plan.view.0.check_timer(key, &name) {
         Some(timer) if is_repeated => plan.renew(timer),

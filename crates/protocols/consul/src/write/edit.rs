@@ -354,7 +354,8 @@ impl Edit {
             if named.default {
                 protocols[0] = protocol;
             } else {
-                let (host, port) = (targets[0].host.clone(), named.port.into());
+                let host = targets[0].host.clone();
+                let port = named.port.into();
                 targets.push(Target { host, port });
                 protocols.push(protocol);
             }
