@@ -50,6 +50,23 @@ async fn ports_locality_and_the_zone_of_spring_have_their_meaning_in_other_apis(
 }
 
 #[tokio::test]
+async fn check_in_the_catalog_keeps_a_definition_without_secrets() {
+    let cluster = start(1, "").await;
+    let api = api(&cluster, 1);
+    let registration = |definition: &serde_json::Value| {
+        let check = json!({"Name": "up", "Type": "http", "Definition": definition});
+        json!({"Node": "db", "Address": "10.0.0.1", "Check": check})
+    };
+    let definition = json!({"HTTP": "http://10.0.0.1/", "Interval": "10s"});
+    put_ok(&api, "/v1/catalog/register", registration(&definition)).await;
+    let found = api.get("/v1/health/node/db").await.ok();
+    assert_eq!(found[0]["Definition"], definition);
+    assert_eq!(found[0]["Type"], "http");
+    let secret = json!({"HTTP": "http://10.0.0.1/", "Header": {"Authorization": ["a"]}});
+    assert_eq!(put(&api, "/v1/catalog/register", registration(&secret)).await.0, 501);
+}
+
+#[tokio::test]
 async fn fields_that_would_have_no_effect_are_refused() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);

@@ -151,6 +151,9 @@ pub struct CheckAttributes {
     /// The time after which the service is removed if the check stays critical.
     #[serde(skip_serializing_if = "is_default")]
     pub deregister_after_ms: Option<u64>,
+    /// The fields of a check in the catalog that tell another program how to run it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub external: BTreeMap<String, serde_json::Value>,
     /// Whether another node has had a check with this id.
     #[serde(skip_serializing_if = "is_default")]
     pub has_shared_id: bool,

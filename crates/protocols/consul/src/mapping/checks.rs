@@ -91,6 +91,7 @@ pub(crate) fn of(
                 .filter(|_| state.health == Health::Unknown)
                 .map(|it| status(it.into())),
             notes: stored.notes,
+            external: stored.external,
             output: state.output.to_string(),
             kind: match check.probe {
                 Probe::Http(_) => "http",

@@ -68,6 +68,8 @@ pub(crate) struct Check {
     pub(crate) notes: String,
     pub(crate) output: String,
     pub(crate) kind: &'static str,
+    /// Further fields of a check in the catalog.
+    pub(crate) external: BTreeMap<String, Json>,
     pub(crate) indexes: Indexes,
 }
 
@@ -273,7 +275,7 @@ impl Check {
             Some(service) => (&*service.id, &*service.name, &*service.tags),
             None => ("", "", [].as_slice()),
         };
-        json!({
+        let mut json = json!({
             "Node": node,
             "CheckID": self.id,
             "Name": self.name,
@@ -287,6 +289,10 @@ impl Check {
             "Definition": {},
             "CreateIndex": self.indexes.create,
             "ModifyIndex": self.indexes.modify,
-        })
+        });
+        for (name, value) in &self.external {
+            json[name] = value.clone();
+        }
+        json
     }
 }

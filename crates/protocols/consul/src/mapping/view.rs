@@ -173,14 +173,12 @@ fn node(name: &str, record: Option<&ResolvedInstance>, datacenter: &Arc<str>) ->
     let indexes = record.map_or(Indexes { create: 1, modify: 1 }, |record| Indexes::of(&record.instance));
     if !attributes.is_external {
         checks.push(Check {
-            withheld: None,
             id: AGENT_HEALTH.to_owned(),
             name: "Serf Health Status".to_owned(),
             status: Status::Passing,
-            notes: String::new(),
             output: "Agent alive and reachable".to_owned(),
-            kind: "",
             indexes,
+            ..Check::default()
         });
     }
     checks.sort_by(|one, other| one.id.cmp(&other.id));

@@ -1,10 +1,13 @@
 //! Checks as clients define them.
 
+use std::collections::BTreeMap;
+
 use quorate_model::{Check, CheckName, CheckOptions, Probe, Verdict, limits};
+use serde_json::Value as Json;
 
 use super::{
     duration::ms,
-    fields::Fields,
+    fields::{Fields, is_default},
     probe::{ActiveProbe, ProbeFields},
     service::take_scope,
 };
@@ -36,8 +39,8 @@ pub(crate) struct CheckDefinition {
 pub(crate) enum CheckKind {
     /// The client reports them at least this often.
     Ttl { ttl_ms: u64 },
-    /// Each registration in the catalog contains one.
-    External,
+    /// Each registration in the catalog contains one. Has the fields that tell another program how to run the check.
+    External(BTreeMap<String, Json>),
     /// Members run a probe.
     Probe(Box<ActiveProbe>),
 }
@@ -117,17 +120,14 @@ impl CheckDefinition {
         let mut check = Self::parse_texts(&mut fields)?;
         check.service_id = fields.text("ServiceID")?;
         check.output = fields.text("Output")?;
+        // Every reader of the service gets the definition, so it must not have a secret.
+        let mut definition = fields.clone().object("Definition")?;
+        definition.refuse(&["Header", "Body"], "this part of the definition of a check")?;
+        let external = ["Type", "Definition", "Interval", "Timeout", "ExposedPort"].into_iter();
+        let external = external.filter_map(|name| Some((name.to_owned(), fields.take(name)?)));
+        check.kind = CheckKind::External(external.filter(|(_, value)| !is_default(value)).collect());
         // Clients send objects from responses back.
-        fields.ignore(&[
-            "Node",
-            "ServiceName",
-            "ServiceTags",
-            "Type",
-            "Definition",
-            "Interval",
-            "Timeout",
-        ]);
-        fields.ignore(&["ExposedPort", "CreateIndex", "ModifyIndex"]);
+        fields.ignore(&["Node", "ServiceName", "ServiceTags", "CreateIndex", "ModifyIndex"]);
         fields.finish()?;
         check.status = check.status.or(Some(Verdict::Critical));
         if check.id.is_empty() {
@@ -151,7 +151,7 @@ impl CheckDefinition {
             service_id: String::new(),
             status: parsed,
             output: String::new(),
-            kind: CheckKind::External,
+            kind: CheckKind::External(BTreeMap::new()),
             deregister_after_ms: None,
         })
     }

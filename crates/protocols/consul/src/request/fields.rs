@@ -13,7 +13,7 @@ use crate::refusal::Refusal;
 const BODY_LEN_MAX: usize = 256 << 10;
 
 /// The fields of an object that have not been read yet.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Fields(Map<String, Json>);
 
 /// A type of Go, for errors.
@@ -203,7 +203,7 @@ impl Fields {
     }
 }
 
-fn is_default(value: &Json) -> bool {
+pub(super) fn is_default(value: &Json) -> bool {
     match value {
         Json::Null => true,
         Json::Bool(value) => !value,

@@ -237,7 +237,7 @@ impl Edit {
                 Some(*ttl_ms),
                 known.or(given.filter(|_| !self.critical.contains(&name))),
             ),
-            CheckKind::External => (None, None, given),
+            CheckKind::External(_) => (None, None, given),
             CheckKind::Probe(active) => {
                 let mut target = active.target.clone();
                 if OWN_HOST.contains(&target.host.as_str()) {
@@ -250,6 +250,10 @@ impl Edit {
             id: Some(definition.id.clone()).filter(|id| *id != checks::id(&self.id, &name, &self.attributes)),
             name: Some(definition.name.clone()).filter(|name| !name.is_empty()),
             notes: definition.notes.clone(),
+            external: match &definition.kind {
+                CheckKind::External(fields) => fields.clone(),
+                CheckKind::Ttl { .. } | CheckKind::Probe(_) => BTreeMap::new(),
+            },
             ttl_ms,
             has_shared_id,
             // Checks of a node remove nothing.
