@@ -64,7 +64,7 @@ pub(super) async fn deploy(program: &str, recipe: &Recipe) {
     wait_for_response(&caller, "old").await;
     let start = caller.process.output().len();
 
-    // After the death of a member, a wait for gRPC lasts 6 minutes, which is beyond the default timeout.
+    // After the crash of a member, a wait for gRPC lasts 6 minutes, which is beyond the default timeout.
     if !recipe.is_grpc() {
         site.cluster.member(1).kill();
     }

@@ -84,3 +84,27 @@ async fn barrier_names_a_go_client_that_has_a_listener_without_its_endpoints() {
     ads.unsubscribe(LISTENERS, "web");
     cluster.run_ok(&drain("30s")).await;
 }
+
+#[tokio::test]
+#[ignore = "long: xds"]
+async fn grpc_client_is_waited_for_briefly_after_an_orderly_restart_but_not_after_a_crash() {
+    let cluster = Cluster::start(1).await;
+    let member = cluster.member(1);
+    register(&HttpApi::of(member), "web", 80, json!({})).await;
+    let mut ads = client_of(member.addresses().client, "shop", "gRPC Java").await;
+    ads.accept().await;
+    // A write that follows the record of the client.
+    register(&HttpApi::of(member), "web", 81, json!({})).await;
+    let drain = [&DRAIN[..], &["--wait-timeout=40s"]].concat();
+    // The last stop is orderly, but the clients from before the crash are still missing.
+    for (is_orderly, code) in [(true, 0), (false, 4), (true, 4)] {
+        if is_orderly {
+            member.terminate().await;
+        } else {
+            member.kill();
+        }
+        member.start();
+        member.wait_ready().await;
+        cluster.run(&drain).await.exited_with(code);
+    }
+}

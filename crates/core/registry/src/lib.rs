@@ -85,7 +85,7 @@ pub use membership::{
     MemberVersion,
     requests::{MemberProgress, UpgradeStatus},
 };
-pub use propagation::{Cache, Laggard, LaggingSession, Propagation};
+pub use propagation::{Cache, Laggard, LaggingSession, OrderlyStop, Propagation};
 pub use quorate_consensus::{
     CallerQuery, DnsNameRange, DnsNames, DnsQueries, DnsQuery, DnsRequest, DnsResponse, Measurements, Member,
     MemberInfo, MemberList, MemberOutcome, MemberRequest, MemberRole, MissingRecords, Observation, Problem,

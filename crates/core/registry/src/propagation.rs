@@ -31,6 +31,7 @@ use crate::{consensus_api::ConsensusApi, deadline::Deadline};
 
 pub(crate) use barrier::PropagationBarrier;
 pub use caches::Cache;
+pub use client_bound::OrderlyStop;
 pub(crate) use local_progress::LocalProgress;
 pub use quorate_watch::LaggingSession;
 pub(crate) use service::PropagationService;

@@ -6,6 +6,7 @@
 //!              initialized completely
 //! JOIN         the nonce of a node that has no identity yet
 //! REFUSED      the running member that a node without identity has given up replacing
+//! STOPPED      what the next process needs to know about an orderly stop
 //! watermark    the durable end of the log, stored apart from it
 //! sled/        the raft log of the engine sled
 //! segments/    the raft log of the engine segments
@@ -57,6 +58,7 @@ const LOCK: &str = "LOCK";
 const FORMAT: &str = "FORMAT";
 const JOIN: &str = "JOIN";
 const REFUSED: &str = "REFUSED";
+const STOPPED: &str = "STOPPED";
 const WATERMARK: &str = "watermark";
 const LONG_RECORDS: &str = "long";
 const SNAPSHOTS: &str = "snapshots";
@@ -69,11 +71,12 @@ const LOCK_ATTEMPTS: u32 = 20;
 const LOCK_RETRY_DELAY: Duration = Duration::from_millis(10);
 
 /// The names of our files, and the directory that a new file system contains.
-const KNOWN_FILES: [&str; 14] = [
+const KNOWN_FILES: [&str; 15] = [
     LOCK,
     FORMAT,
     JOIN,
     REFUSED,
+    STOPPED,
     WATERMARK,
     StorageEngine::Sled.name(),
     StorageEngine::Segments.name(),
@@ -186,6 +189,20 @@ impl DataDir {
     /// identity.
     pub fn save_refusal(&self, member: &str) -> Result<(), DataDirError> {
         files::replace(&self.refusal_path(), member.as_bytes()).map_err(|error| self.unwritable(REFUSED, error))
+    }
+
+    /// Leaves a record of an orderly stop for the next process.
+    pub fn save_stop(&self, record: &[u8]) -> Result<(), DataDirError> {
+        files::replace(&self.path.join(STOPPED), record).map_err(|error| self.unwritable(STOPPED, error))
+    }
+
+    /// Removes and returns the record of an orderly stop, so that it cannot outlast a crash of this process.
+    pub fn take_stop(&self) -> Option<Vec<u8>> {
+        let path = self.path.join(STOPPED);
+        let record = fs::read(&path).ok()?;
+        fs::remove_file(path).ok()?;
+        files::sync_dir(&self.path).ok()?;
+        Some(record)
     }
 
     /// Returns the free space of the file system for this process, in bytes.

@@ -151,6 +151,11 @@ impl Hub {
         self.keys().note_restart(now);
     }
 
+    /// The time since that restart.
+    pub fn restarted_ago(&self) -> Option<Duration> {
+        self.shared.restarted_at.get().map(|at| self.now().saturating_sub(*at))
+    }
+
     /// Queues changes of the state that readers see, which are complete up to the revision `reached`. Never waits.
     pub fn feed(&self, epoch: Epoch, applied: Vec<AppliedChange>, reached: Revision) {
         self.shared.feed.push(epoch, applied, reached);
@@ -289,7 +294,7 @@ impl Hub {
         let connected = sessions.map(|(session, acknowledged)| (&session.watcher, acknowledged));
         let proxies = self.proxies().ack_status(&services, revision, lagging_elsewhere, now);
         AckStatus {
-            restarted_ago: self.shared.restarted_at.get().map(|at| now.saturating_sub(*at)),
+            restarted_ago: self.restarted_ago(),
             ..AckStatus::new(connected, absent, revision, lagging_elsewhere).merge(proxies)
         }
     }

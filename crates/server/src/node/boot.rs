@@ -96,6 +96,9 @@ pub(super) async fn boot(
     consensus.report_disk(space.unwrap_or_default());
     let instances = InstanceClient::new(probing.clone(), consensus.clock());
     let registry = start_registry(&consensus, &connector, &mut *random, probing, process, tasks);
+    if let Some(stop) = disk.take_stop() {
+        registry.note_orderly_stop(&stop);
+    }
     if let Some(timeline) = &disk.timeline {
         timeline.attach(&consensus, &registry);
     }
@@ -118,7 +121,7 @@ pub(super) async fn boot(
         tasks: client_ports.tasks,
         fatal,
         serving_status,
-        removed: registry.removed(),
+        registry,
         peers: config.start_mode().peers().to_vec(),
         connector,
     })

@@ -6,7 +6,7 @@ use std::{sync::Arc, thread, time::Duration};
 
 use futures::future::OptionFuture;
 use quorate_model::{Clock, Identity, JoinNonce};
-use quorate_registry::{TaskPolicy, Tasks};
+use quorate_registry::{OrderlyStop, TaskPolicy, Tasks};
 use quorate_storage::{DataDir, DataDirError, Log, MemoryDisk, OnFatal, SnapshotStore, Storage, WRITER_THREAD, Writer};
 use quorate_timeline::{MemoryFiles, Store};
 use rand::{Rng, RngExt as _};
@@ -148,6 +148,24 @@ impl Disk {
 impl OpenDisk {
     pub(super) fn timeline_store(&self) -> Option<Store> {
         self.timeline.as_ref().map(|timeline| timeline.store.clone())
+    }
+
+    /// How the last process has stopped, if it did so in order.
+    pub(super) fn take_stop(&self) -> Option<OrderlyStop> {
+        let DiskHandle::Directory(directory) = &self.handle else {
+            return None;
+        };
+        let (at_wall_ms, bound) = serde_json::from_slice(&directory.take_stop()?).ok()?;
+        Some(OrderlyStop { at_wall_ms, bound })
+    }
+
+    pub(super) fn save_stop(&self, stop: &OrderlyStop) {
+        if let DiskHandle::Directory(directory) = &self.handle
+            && let Ok(record) = serde_json::to_vec(&(stop.at_wall_ms, stop.bound))
+            && let Err(error) = directory.save_stop(&record)
+        {
+            tracing::warn!(%error, "the next start will wait for clients as after a crash");
+        }
     }
 
     /// Makes all entries durable, and stops the writer and the timeline.

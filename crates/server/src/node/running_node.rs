@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use quorate_consensus::{Connector, Consensus};
 use quorate_model::MemberAddress;
-use quorate_registry::Tasks;
+use quorate_registry::{Registry, Tasks};
 use quorate_storage::FatalError;
 use tokio::{join, sync::watch, time::timeout};
 
@@ -35,8 +35,7 @@ pub(super) struct RunningNode {
     pub(super) tasks: TaskGroups,
     pub(super) fatal: watch::Receiver<Option<FatalError>>,
     pub(super) serving_status: ServingStatus,
-    /// Whether the member was removed from its cluster.
-    pub(super) removed: watch::Receiver<bool>,
+    pub(super) registry: Registry,
     /// The peer addresses of the other nodes in its configuration.
     pub(super) peers: Vec<MemberAddress>,
     pub(super) connector: Arc<dyn Connector>,
@@ -99,7 +98,7 @@ impl RunningNode {
 
     /// Waits until the member is removed from its cluster.
     pub(super) fn removed(&self) -> impl Future<Output = ()> + use<> {
-        let mut removed = self.removed.clone();
+        let mut removed = self.registry.removed();
         async move {
             if removed.wait_for(|removed| *removed).await.is_err() {
                 std::future::pending::<()>().await;
@@ -122,6 +121,7 @@ impl RunningNode {
             disk,
             tasks,
             serving_status,
+            registry,
             ..
         } = self;
         serving_status.stop();
@@ -137,6 +137,7 @@ impl RunningNode {
         if timeout(RAFT_STOP_MAX, consensus.shutdown()).await.is_err() {
             tracing::warn!("raft did not stop in time");
         }
+        disk.save_stop(&registry.orderly_stop());
         disk.close().await;
         stop_group("writer", &tasks.writer).await;
         tracing::info!("stopped");

@@ -144,7 +144,7 @@ impl<P: PropagationPeers, Q: ConsensusApi, S: WatchSessions> PropagationBarrier<
                 && let Some(left) = self.left_after_restart(member, status, progress.bound())
             {
                 let problem = "the member has restarted, and waits for its earlier clients to reconnect";
-                status.delay = Some(format!("{problem}, for another {} s", seconds(left)));
+                status.delay = Some(format!("{problem}, for at most another {} s", seconds(left)));
             }
             // The last round may have only milliseconds: its failure must not replace the cause that a member has named.
             if result.is_ok() || network_time == NETWORK_TIME_MAX || !progress.has_responded(member) {

@@ -118,7 +118,9 @@ impl<Q: ConsensusApi, S: WatchSessions> LocalProgress<Q, S> {
             acknowledged: sessions.acknowledged,
             resumed: sessions.resumed,
             delay: cached.or_else(|| sessions.may_be_incomplete.then(|| SESSIONS_UNKNOWN.to_owned())),
-            restarted_ago: sessions.restarted_ago,
+            restarted_ago: sessions
+                .restarted_ago
+                .filter(|ago| *ago < self.client_bound.reconnect_time()),
         }
     }
 

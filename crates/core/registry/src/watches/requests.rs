@@ -53,7 +53,7 @@ impl CallerRegistry {
         let (share, hub) = (self.watch_parts()?.share, self.shared.consensus.hub());
         let session = ProxySession::open(hub, client, Box::new(self.clone()));
         let session = session.ok_or_else(|| self.too_many(format!("{} watch streams", hub.sessions_max())))?;
-        self.shared.propagation.local().client_bound().add(bound);
+        self.shared.propagation.local().client_bound().add_xds(bound);
         Ok((session, share))
     }
 
