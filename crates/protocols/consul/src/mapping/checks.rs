@@ -195,10 +195,9 @@ fn maintenance(instance: &ResolvedInstance, attributes: Option<&Attributes>, ser
         name: name.to_owned(),
         status: Status::Critical,
         notes,
-        output: String::new(),
         kind: MAINTENANCE,
-        withheld: None,
         indexes: Indexes::of(&instance.instance),
+        ..Check::default()
     })
 }
 
