@@ -72,18 +72,12 @@ install_packages() {
     DEBIAN_FRONTEND=noninteractive apt-get install -yq --no-install-recommends "${missing[@]}"
 }
 
-# The binaries of the releases. Without them, their tests are skipped.
-# With BUILD_RELEASES=1, missing binaries are built from the history of the repository.
+# The binary of the last release. Without it, its tests are skipped.
+# With BUILD_RELEASES=1, a missing binary is built from the history of the repository.
 unpack_releases() {
     local releases=$PWD/../shared
-    unpack_release QUORATE_RELEASE_ZERO "$releases/release-0"
-    unpack_release QUORATE_RELEASE_ONE "$releases/release-1"
-    unpack_release QUORATE_RELEASE_TWO "$releases/release-2"
     unpack_release QUORATE_RELEASE_THREE "$releases/release-3"
     if [[ -n ${BUILD_RELEASES-} ]]; then
-        build_release QUORATE_RELEASE_ZERO 4157cd4bacf573faceb6506278d8f803fbcc6f18
-        build_release QUORATE_RELEASE_ONE 33a434aa32fcb465f0aaf89f831af67c5d62ef94
-        build_release QUORATE_RELEASE_TWO 6958e6b7088e27813f2bbecf453a501907f87a1f
         build_release QUORATE_RELEASE_THREE 193f37255e7fb77149c21057eefef663ad37e038
     fi
     # Istio's definition of a ServiceEntry is kept beside the releases.

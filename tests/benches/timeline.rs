@@ -4,7 +4,7 @@ use std::{fs, time::Duration};
 
 use bytes::Bytes;
 use futures::future::join_all;
-use quorate_tests::{Cluster, Member, ProcessEnvironment, Release, peak_resident, report_figure, resident};
+use quorate_tests::{Cluster, Member, ProcessEnvironment, peak_resident, report_figure, resident};
 use serde_json::{Value, json};
 use tokio::{
     sync::Mutex,
@@ -43,7 +43,7 @@ struct Sample {
 
 pub(crate) async fn costs() {
     let end = Instant::now() + Duration::from_secs(number("TOTAL_SECONDS", 450) as u64);
-    let mut setups: Vec<Setup> = vec![
+    let setups: Vec<Setup> = vec![
         ("timeline on", "", ProcessEnvironment::default()),
         (
             "timeline off",
@@ -51,7 +51,6 @@ pub(crate) async fn costs() {
             ProcessEnvironment::default(),
         ),
     ];
-    setups.extend(Release::two().map(|release| (release.version, "", release.environment())));
     memory_and_queries(&setups).await;
     let mut clusters = Vec::new();
     for setup in &setups {

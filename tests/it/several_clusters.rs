@@ -7,5 +7,4 @@ mod loops;
 mod migration;
 mod outages;
 mod protocols;
-mod releases;
 mod sites;

@@ -20,7 +20,7 @@ mod zone_overrides;
 use std::{cell::Cell, env, fs, net::SocketAddr};
 
 use futures::FutureExt as _;
-use quorate_tests::{Cluster, ProcessEnvironment, Release, SETTLED_WITHIN, peak_resident, report_figure};
+use quorate_tests::{Cluster, ProcessEnvironment, SETTLED_WITHIN, peak_resident, report_figure};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::{
@@ -144,22 +144,6 @@ impl Site {
         call(&self.admin, "PUT /v1/access", request).await;
     }
 
-    /// Restarts the member with the binary under test, and raises the feature level.
-    async fn upgrade(&self) {
-        // The harness has no token.
-        self.enforce(false).await;
-        let member = self.cluster.member(1);
-        member.terminate().await;
-        member.set_environment(ProcessEnvironment {
-            binary: None,
-            ..member.environment()
-        });
-        member.start();
-        member.wait_ready().await;
-        call(&self.admin, "POST /v1/upgrade/finish", json!({})).await;
-        self.enforce(true).await;
-    }
-
     fn client_port(&self) -> SocketAddr {
         self.cluster.addresses(1).client
     }
@@ -281,30 +265,4 @@ async fn neighbour_has_no_failure_beside_silent_host_names() {
     if is_selected("hosts") && is_isolated_as("teams::neighbour_has_no_failure_beside_silent_host_names", &[]).await {
         Box::pin(run("hosts")).await;
     }
-}
-
-#[tokio::test]
-#[ignore = "long: teams"]
-async fn single_token_reaches_the_same_limits_before_and_after_an_upgrade() {
-    let Some(release) = Release::two() else { return };
-    for is_upgraded in [false, true] {
-        let site = Site::start(release.environment(), "").await;
-        if is_upgraded {
-            site.upgrade().await;
-        }
-        site.report(if is_upgraded { "upgrade" } else { release.version });
-        stored::bytes(&site, STORE_MIB, "the keys would exceed their limit").await;
-        Box::pin(stored::exhaust_released_limits(&site)).await;
-    }
-}
-
-#[tokio::test]
-#[ignore = "long: teams"]
-async fn sessions_from_before_an_upgrade_do_not_lower_the_limit_of_their_token() {
-    let Some(release) = Release::two() else { return };
-    let site = Site::start(release.environment(), "").await;
-    let endless = |_: usize| stored::session(json!({"Checks": []}));
-    site.consul().await.call_all(0..9_000, endless).await;
-    site.upgrade().await;
-    site.consul().await.call_all(9_000..10_000, endless).await;
 }

@@ -3,7 +3,6 @@
 mod files;
 mod follow;
 mod incident;
-mod upgrade;
 
 use std::{
     fs,
@@ -30,17 +29,6 @@ async fn run_at(member: &Member, line: &str) -> Finished {
 /// The output of a command that must succeed.
 async fn json_at(member: &Member, line: &str) -> Value {
     let output = run_at(member, &format!("{line} -o json")).await;
-    serde_json::from_str(&output.exited_with(0).stdout).unwrap()
-}
-
-/// The events of `web`, as a released binary prints them.
-async fn released_events(release: &Release, member: &Member) -> Value {
-    let endpoints = format!("--endpoints={}", member.addresses().client);
-    let output = run_program(
-        release.binary.to_str().unwrap(),
-        &["events", "web", "-o", "json", &endpoints],
-    )
-    .await;
     serde_json::from_str(&output.exited_with(0).stdout).unwrap()
 }
 

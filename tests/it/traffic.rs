@@ -21,7 +21,7 @@ use rand::{SeedableRng as _, rngs::SmallRng, seq::SliceRandom as _};
 use serde_json::{Value, json};
 
 use self::{
-    case::{Case, Reader, Shares, Writer},
+    case::{Case, Reader, Shares},
     export::Export,
 };
 use crate::{consul, eureka, http::client::HttpApi};
@@ -117,34 +117,24 @@ async fn all_apis_and_the_export_agree_on_all_cases() {
 #[tokio::test]
 #[ignore = "long: upgrades"]
 async fn released_clients_get_the_same_instances() {
-    let releases = [
-        (Release::zero(), false),
-        (Release::one(), true),
-        (Release::two(), true),
-        (Release::three(), true),
-    ];
-    for (release, reads_colons) in releases {
-        let Some(release) = release else { continue };
-        // The first release rejects each id with a colon, which all services of the Consul API have.
-        let mut cases = shuffled_cases();
-        cases.retain(|case| reads_colons || matches!(case.writer, Writer::Native | Writer::Eureka));
-        let sites = Sites::start(&cases[..100]).await;
-        let endpoints = sites.main.addresses(1).client.to_string();
-        let run = async |arguments: &[&str]| {
-            let arguments = [arguments, &["--endpoints", &endpoints, "--output", "json"]].concat();
-            let output = run_program(release.binary.to_str().unwrap(), &arguments).await;
-            serde_json::from_str::<Value>(&output.stdout).expect(&output.stderr)
-        };
-        let resolve = async |(number, _): &(u8, Case)| {
-            run(&["resolve", &case::name(*number), "--all"]).await;
-            readers::of_json(&run(&["resolve", &case::name(*number)]).await)
-        };
-        sites
-            .expect(Reader::Grpc, async || {
-                stream::iter(&sites.cases).then(resolve).collect().await
-            })
-            .await;
-    }
+    let Some(release) = Release::last() else { return };
+    let cases = shuffled_cases();
+    let sites = Sites::start(&cases[..100]).await;
+    let endpoints = sites.main.addresses(1).client.to_string();
+    let run = async |arguments: &[&str]| {
+        let arguments = [arguments, &["--endpoints", &endpoints, "--output", "json"]].concat();
+        let output = run_program(release.binary.to_str().unwrap(), &arguments).await;
+        serde_json::from_str::<Value>(&output.stdout).expect(&output.stderr)
+    };
+    let resolve = async |(number, _): &(u8, Case)| {
+        run(&["resolve", &case::name(*number), "--all"]).await;
+        readers::of_json(&run(&["resolve", &case::name(*number)]).await)
+    };
+    sites
+        .expect(Reader::Grpc, async || {
+            stream::iter(&sites.cases).then(resolve).collect().await
+        })
+        .await;
 }
 
 #[tokio::test]

@@ -249,13 +249,6 @@ class Chart(release.Namespace):
                 error = self.refused(f"helm template quorate deploy/helm --set '{values}'")
                 self.assertIn(expected, error[error.index("Error:") :])
 
-    def test_role_loses_rules_for_keys_that_the_values_no_longer_have(self):
-        for rule, removes in [("read */*", True), ("key-read default/*", False)]:
-            jobs = self.render(f"quorate deploy/helm -f all.json --set 'consul.rules={{{rule}}}'", "Job")
-            steps = [step for job in jobs for step in job["spec"]["template"]["spec"].get("initContainers", [])]
-            (arguments,) = (step["args"] for step in steps if step["name"] == "consul-role")
-            self.assertEqual("--no-key-rules" in arguments, removes)
-
     def test_mirror_has_its_replicas_and_keeps_suspect_copies_as_set(self) -> None:
         for values, replicas, strategy, flags in [
             ("replicas=1", 1, "Recreate", []),
@@ -275,11 +268,9 @@ class Chart(release.Namespace):
         jobs = self.render("quorate deploy/helm -f all.json", "Job")
         steps = [step for job in jobs for step in job["spec"]["template"]["spec"].get("initContainers", [])]
         rules = {step["name"]: step["args"][3:-2] for step in steps}
-        self.assertEqual(
-            rules["mirror-1-role"], ["read default/*", "cluster-read", "--no-key-rules", "--no-mirror-rules"]
-        )
+        self.assertEqual(rules["mirror-1-role"], ["read default/*", "cluster-read"])
         name = "x" * 28 + "-tls"
-        expected = [f"mirror {name} default/*", f"mirror {name} shop/*", "--no-key-rules"]
+        expected = [f"mirror {name} default/*", f"mirror {name} shop/*"]
         self.assertEqual(rules[f"mirror-{name}-role"], expected)
 
     def test_eureka_port_is_off_by_default_and_needs_no_default_token(self):

@@ -1,4 +1,4 @@
-//! The binaries of released versions.
+//! The binary of the last release.
 
 use std::{env, path::PathBuf};
 
@@ -20,30 +20,18 @@ pub struct Release {
 // === impl Release ===
 
 impl Release {
-    /// Version 0.1.0. Reports a skipped test unless `QUORATE_RELEASE_ZERO` names its binary.
-    pub fn zero() -> Option<Self> {
-        Self::find("0.1.0", FeatureLevel::ZERO, "QUORATE_RELEASE_ZERO")
-    }
-
-    /// Version 0.2.0. Reports a skipped test unless `QUORATE_RELEASE_ONE` names its binary.
-    pub fn one() -> Option<Self> {
-        Self::find("0.2.0", FeatureLevel::new(2), "QUORATE_RELEASE_ONE")
-    }
-
-    /// Version 0.3.0. Reports a skipped test unless `QUORATE_RELEASE_TWO` names its binary.
-    pub fn two() -> Option<Self> {
-        Self::find("0.3.0", FeatureLevel::new(3), "QUORATE_RELEASE_TWO")
-    }
-
-    /// Version 0.4.0. Reports a skipped test unless `QUORATE_RELEASE_THREE` names its binary.
-    pub fn three() -> Option<Self> {
-        Self::find("0.4.0", FeatureLevel::new(4), "QUORATE_RELEASE_THREE")
-    }
-
-    /// All releases whose binaries are available, oldest first.
-    pub fn all() -> Vec<Self> {
-        let all = [Self::zero(), Self::one(), Self::two(), Self::three()];
-        all.into_iter().flatten().collect()
+    /// Version 0.4.0, the only one that serves beside this version. Reports a skipped test unless
+    /// `QUORATE_RELEASE_THREE` names its binary.
+    pub fn last() -> Option<Self> {
+        let Some(binary) = env::var_os("QUORATE_RELEASE_THREE").map(PathBuf::from) else {
+            skip("QUORATE_RELEASE_THREE does not name the binary of version 0.4.0");
+            return None;
+        };
+        Some(Self {
+            version: "0.4.0",
+            level: FeatureLevel::new(4),
+            binary,
+        })
     }
 
     /// An environment that starts this binary.
@@ -52,13 +40,5 @@ impl Release {
             binary: Some(self.binary.clone()),
             ..ProcessEnvironment::default()
         }
-    }
-
-    fn find(version: &'static str, level: FeatureLevel, variable: &str) -> Option<Self> {
-        let Some(binary) = env::var_os(variable).map(PathBuf::from) else {
-            skip(&format!("{variable} does not name the binary of version {version}"));
-            return None;
-        };
-        Some(Self { version, level, binary })
     }
 }

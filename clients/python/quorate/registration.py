@@ -313,8 +313,7 @@ class Registration:
         )
         self._cluster.rebalance(response["header"])
         renewed = response["renewed"][0]
-        # A member of version 0.2.0 may call a lease live that was removed right after its grant. Such a lease has no TTL.
-        if renewed["state"] != "unknown" and renewed.get("ttlMs") != 0:
+        if renewed["state"] != "unknown":
             return
         if self._shared[_DRAINED] or self._is_replaced():
             logger.warning("the registration of %s has ended", self)

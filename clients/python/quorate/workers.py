@@ -118,7 +118,6 @@ class Group:
     def _join(self, directory: Path) -> None:
         with _exclusive(directory.parent):
             directory.mkdir(exist_ok=True)
-            # The secret has its own file, because workers of version 0.3.0 require the length of the state.
             state, secret = directory / "state", directory / "secret"
             previous = state.read_bytes() if state.exists() else b""
             is_complete = len(previous) == _STATE_BYTES

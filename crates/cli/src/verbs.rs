@@ -39,7 +39,7 @@ use std::{
 };
 
 use clap::CommandFactory as _;
-use quorate_client::{Builder, Client, ClusterResponse, Error, StatusReport, keys::Keys};
+use quorate_client::{Builder, Client, ClusterResponse, Error, Status, keys::Keys};
 use quorate_model::{Availability, InstanceId, MemberAddress, NamespaceName, Propagate, ServiceName};
 use quorate_server::DataDir;
 use tokio::time::{sleep, timeout};
@@ -277,19 +277,15 @@ impl Context {
     /// Requests the names of the members, once. If that fails, the output has only their ids.
     async fn load_names(&self) {
         if !output::has_member_names() {
-            let report = timeout(NAMES_TIMEOUT, self.client.status_report()).await;
+            let report = timeout(NAMES_TIMEOUT, self.client.status()).await;
             let names = report.ok().and_then(Result::ok).map(|report| report.value.names);
             output::set_member_names(names.unwrap_or_default());
         }
     }
 
     /// Requests the status of the first member that responds.
-    async fn status_report(&self) -> Result<ClusterResponse<StatusReport>, Failure> {
-        let report = self
-            .client
-            .status_report()
-            .await
-            .map_err(|error| self.failure(&error))?;
+    async fn status(&self) -> Result<ClusterResponse<Status>, Failure> {
+        let report = self.client.status().await.map_err(|error| self.failure(&error))?;
         output::set_member_names(report.value.names.clone());
         Ok(report)
     }

@@ -169,9 +169,6 @@ impl Client {
     /// [`set_availability`](Self::set_availability), [`drain`](Self::drain) and [`report_check`](Self::report_check)
     /// fail with `STALE_GENERATION` unless the condition holds for their instance. It does not apply to batches,
     /// sessions and registrations: see [`Write::with_precondition`](crate::Write::with_precondition).
-    ///
-    /// Conditions need feature level 3. A member before 0.3.0 ignores them, which only
-    /// [`write_atomic`](Self::write_atomic) detects.
     #[must_use]
     pub fn with_precondition(&self, condition: Precondition) -> Self {
         Self {

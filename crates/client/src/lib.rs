@@ -218,7 +218,6 @@ mod lease_keeper;
 pub mod model;
 mod register_options;
 mod registration;
-mod renamed;
 mod response;
 mod revision_tracker;
 mod rpc;
@@ -250,22 +249,19 @@ pub use error::Error;
 pub use lease_keeper::KeepAliveState;
 pub use register_options::RegisterOptions;
 pub use registration::{LostReason, Registration, RegistrationBuilder, RegistrationState};
-#[expect(deprecated, reason = "they are re-exported for users of the first release")]
-pub use renamed::{Added, Answer, Calling, Change, Changed, Lost, Removed, Transferred, Vitality};
 pub use response::{
-    AccessReport, AccessStatus, Caller, CallerEdge, Callers, CatchUp, ChangeReport, CheckReported, ClusterResponse,
-    Deregistered, EnforcementSet, EventAuthor, EventKind, Explained, GuardDropped, GuardRaised, GuardState, Header,
-    HostChanged, HostInstance, InstanceUpdated, Instances, Laggard, LaggingSession, Leader, LeaderTransferred,
-    LeaseGranted, LeaseReport, LeaseRevoked, LeaseState, LeaseStatus, LimitUsage, ListenerSecurity, Member,
-    MemberAdded, MemberDetails, MemberList, MemberObservation, MemberRemoved, MemberReport, MemberVersion, NameSource,
-    NamedUsage, NamespaceSummary, Observation, OriginStatus, OverrideCleared, OverrideSet, OverrideState, Overrides,
-    PastInstances, PeerSecurity, Picked, PreparedQuery, Problem, ProcessStatus, Propagation, QueryPut, Quota,
-    QuotaCleared, QuotaLimits, QuotaSet, RefusedCaller, RefusedCallers, RefusedCopy, RegisterChange, Registered,
-    Renewed, RevocationReport, Role, RoleDeleted, RoleReplaced, RoleSet, SecurityStatus, SelfTest, ServiceConfig,
-    ServiceConfigured, ServiceEvent, ServiceMetrics, ServiceSummary, SessionsEnded, SettingsSet, SettingsState,
-    SilentMember, Status, StatusReport, TargetRole, Timeline, TimelineGap, TokenCreated, TokenRevoked, TokenState,
-    TokenStored, TokenUsage, TrafficTarget, UpgradeFinished, UpgradeReport, UpgradeStatus, Usage, UsageReport, Verdict,
-    VersionOverrideState, XdsClient, XdsRejection, ZoneSurvival,
+    AccessReport, AccessStatus, Caller, CallerEdge, Callers, CatchUp, CheckReported, ClusterResponse, Deregistered,
+    EnforcementSet, EventAuthor, EventKind, Explained, GuardDropped, GuardRaised, GuardState, Header, HostChanged,
+    HostInstance, InstanceUpdated, Instances, Laggard, LaggingSession, Leader, LeaderTransferred, LeaseGranted,
+    LeaseRevoked, LeaseState, LeaseStatus, LimitUsage, ListenerSecurity, Member, MemberAdded, MemberChanged,
+    MemberDetails, MemberList, MemberObservation, MemberRemoved, MemberVersion, NameSource, NamedUsage,
+    NamespaceSummary, Observation, OriginStatus, OverrideCleared, OverrideSet, OverrideState, Overrides, PastInstances,
+    PeerSecurity, Picked, PreparedQuery, Problem, ProcessStatus, Propagation, QueryPut, Quota, QuotaCleared,
+    QuotaLimits, QuotaSet, RefusedCaller, RefusedCallers, RefusedCopy, RegisterChange, Registered, Renewed, Role,
+    RoleDeleted, RoleReplaced, RoleSet, SecurityStatus, SelfTest, ServiceConfig, ServiceConfigured, ServiceEvent,
+    ServiceMetrics, ServiceSummary, SessionsEnded, SilentMember, Status, TargetRole, Timeline, TimelineGap,
+    TokenCreated, TokenRevoked, TokenState, TokenStored, TokenUsage, TrafficTarget, UpgradeFinished, UpgradeStatus,
+    Usage, UsageReport, Verdict, VersionOverrideState, XdsClient, XdsRejection, ZoneSurvival,
 };
 pub use service_cache::{CacheBuilder, CacheState, ServiceCache};
 pub use service_channel::{ChannelBuilder, INSTANCE_WAIT_DEFAULT, ServiceChannel, ServiceUri};

@@ -24,8 +24,6 @@ pub use quorate_model::{
     UrlScheme, Vantage, Verdict, Version, VersionEffect, VersionRequirement, VersionTarget, VisibleTarget, WatchScope,
     WatchTarget, Weight, ZoneName, assigned_probers, pick, split_list, worst_of,
 };
-#[expect(deprecated, reason = "they are re-exported for users of the first release")]
-pub use quorate_model::{Anew, DoorAddress, EndpointPlace, Found, Standing, Watched, assigned};
 pub use role::Role;
 
 /// An override of an instance or a zone as the operator requests it.
@@ -92,6 +90,4 @@ pub mod limits {
         SUBSCRIPTIONS_PER_STREAM_MAX, TAG_LEN_MAX, TAGS_MAX, TOKENS_MAX, VERSION_LEN_MAX, VERSION_REQUIREMENT_LEN_MAX,
         VOTERS_MAX,
     };
-    #[expect(deprecated, reason = "they are re-exported for users of the first release")]
-    pub use quorate_model::limits::{KEPT_OUTCOMES_MAX, KEPT_OUTCOMES_PER_LEASE_MAX};
 }

@@ -186,29 +186,6 @@ pub struct NamespaceSummary {
     pub instances: u32,
 }
 
-/// The status of a member, with the names of the members.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct StatusReport {
-    /// The status.
-    pub status: Status,
-    /// The names of the members.
-    pub names: MemberNames,
-    /// False if the client lacks the permission to read the cluster. Only the version, the role, the readiness, the
-    /// members and the enforcement of access are valid then.
-    pub has_details: bool,
-    /// The state of the cluster, as this member sees it.
-    pub verdict: Verdict,
-    /// The problems that this member knows, the most severe first.
-    pub problems: Vec<Problem>,
-    /// The zone of each member, and whether it is a spare.
-    pub details: BTreeMap<MemberId, MemberDetails>,
-    /// The zones that have voters, ordered by name.
-    pub zones: Vec<ZoneSurvival>,
-    /// The time since the last backup, if one is recorded.
-    pub backup_age: Option<Duration>,
-}
-
 /// The status of a member and its view of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Status {
@@ -240,8 +217,23 @@ pub struct Status {
     pub process: Option<ProcessStatus>,
     /// The other members that have not responded for some seconds. Empty while the member follows a leader.
     pub silent_members: Vec<SilentMember>,
-    /// The protection of its connections. Absent if the member supports neither TLS nor access control.
+    /// The protection of its connections.
     pub security: Option<SecurityStatus>,
+    /// The names of the members.
+    pub names: MemberNames,
+    /// False if the client lacks the permission to read the cluster. Only the version, the role, the readiness, the
+    /// members and the enforcement of access are valid then.
+    pub has_details: bool,
+    /// The state of the cluster, as this member sees it.
+    pub verdict: Verdict,
+    /// The problems that this member knows, the most severe first.
+    pub problems: Vec<Problem>,
+    /// The zone of each member, and whether it is a spare.
+    pub details: BTreeMap<MemberId, MemberDetails>,
+    /// The zones that have voters, ordered by name.
+    pub zones: Vec<ZoneSurvival>,
+    /// The time since the last backup, if one is recorded.
+    pub backup_age: Option<Duration>,
 }
 
 /// A member that has not responded for some time.

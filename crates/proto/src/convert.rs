@@ -22,7 +22,7 @@ mod filter;
 mod guard;
 mod instance;
 pub(crate) mod keys;
-pub(crate) mod labels;
+mod labels;
 mod operator;
 #[cfg(test)]
 pub(crate) mod strategies;
@@ -37,7 +37,6 @@ pub use field::FieldContext;
 pub use guard::*;
 pub use instance::instance_to_wire;
 pub use keys::*;
-pub use labels::merge_labels;
 pub use operator::*;
 pub(crate) use {
     check::{check_states, check_states_to_wire, verdict},

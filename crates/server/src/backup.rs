@@ -11,7 +11,7 @@ use std::{
 use quorate_consensus::{
     Capture, MemberInfo, NewCluster, SavedError, SavedState, SnapshotPieces, SnapshotSummary, TargetRole,
 };
-use quorate_model::{Clock, ClusterId, Epoch, FeatureLevel, MemberAddress};
+use quorate_model::{Clock, ClusterId, Epoch, MemberAddress};
 use quorate_storage::{
     DataDirCopy, DataDirDraft, DataDirError, Log, OnFatal, RaftLog, SavedSnapshot, Storage, StorageEngine,
     WRITER_THREAD, Writer,
@@ -36,9 +36,6 @@ pub enum BackupError {
     /// The file is not a valid snapshot.
     #[error(transparent)]
     File(#[from] SavedError),
-    /// An address of the new member needs a higher feature level than that of the snapshot.
-    #[error("feature level {0} of the snapshot does not support host names with underscores: advertise other names")]
-    HostNames(FeatureLevel),
     /// The data directory cannot be created.
     #[error(transparent)]
     Directory(#[from] DataDirError),
@@ -101,9 +98,6 @@ pub fn restore_snapshot(
     let mut draft = DataDirDraft::begin(target, engine)?;
     let saved = SavedState::read(path)?;
     let new = new_cluster(&saved, addresses, &mut seeded_rng());
-    if new.member.required_level() > saved.feature_level() {
-        return Err(BackupError::HostNames(saved.feature_level()));
-    }
     let clock: Arc<dyn Clock> = Arc::new(SystemClock);
     // Errors are also returned to the tasks that wait for the log, and nothing else has to be stopped.
     let on_fatal: OnFatal = Arc::new(|_| ());

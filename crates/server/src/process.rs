@@ -16,6 +16,7 @@ use std::{
     time::Duration,
 };
 
+use quorate_consensus::StartError;
 use quorate_registry::AuditLog;
 use quorate_storage::DataDir;
 use rand::{SeedableRng as _, rngs::StdRng};
@@ -90,7 +91,9 @@ pub fn run(config: &Config) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         // The code of configuration errors, after which systemd does not restart the node.
-        Err(RunError::Node(NodeError::ReplacedIsRunning { .. })) => ExitCode::from(2),
+        Err(RunError::Node(
+            NodeError::ReplacedIsRunning { .. } | NodeError::Raft(StartError::OutdatedCluster { .. }),
+        )) => ExitCode::from(2),
         Err(_) => ExitCode::FAILURE,
     }
 }

@@ -67,7 +67,6 @@ spec:
   {{- if gt $replicas 1 }}
   strategy: {type: RollingUpdate, rollingUpdate: {maxSurge: 0, maxUnavailable: 1}}
   {{- else }}
-  # Below feature level 4, two processes with different flags would undo each other's writes.
   strategy: {type: Recreate}
   {{- end }}
   selector:

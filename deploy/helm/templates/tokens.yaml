@@ -90,14 +90,6 @@ template:
 {{- $_ := set $secrets $user $token }}
 {{- if not $option.tokenSecret }}{{ $generated = append $generated $user }}{{ end }}
 {{- $set := concat (list "role" "set" $role) (get $rules $user) }}
-{{- /* Without this flag, a role would keep its former rules for keys. */}}
-{{- if not (regexMatch "(^|\n)key-" (get $rules $user | join "\n")) }}
-{{- $set = append $set "--no-key-rules" }}
-{{- end }}
-{{- /* The same applies to a mirror that has changed its direction. */}}
-{{- if and (hasPrefix "mirror-" $user) (hasPrefix "read " (first (get $rules $user))) }}
-{{- $set = append $set "--no-mirror-rules" }}
-{{- end }}
 {{- $steps = append $steps (dict "name" (print $user "-role") "args" $set) }}
 {{- $create := list "token" "create" "--role" $role "--from-file" (printf "/etc/quorate/%s/token" $user) }}
 {{- $steps = append $steps (dict "name" (print $user "-token") "args" $create) }}

@@ -11,8 +11,8 @@ use quorate_model::{
 };
 use quorate_proto::{cluster::CreateTokenResponse, registry as pb};
 use quorate_tests::{
-    Cluster, Loopback, Process, ProcessEnvironment, Release, SETTLED_WITHIN, ensure, eventually, id, parts,
-    registration, service,
+    Cluster, Loopback, Process, ProcessEnvironment, SETTLED_WITHIN, ensure, eventually, id, parts, registration,
+    service,
 };
 use rustix::process::Signal;
 
@@ -306,36 +306,6 @@ async fn check_of_a_session_is_critical_after_its_token_is_revoked() {
 }
 
 #[tokio::test]
-#[ignore = "long: upgrades"]
-async fn upgraded_agent_keeps_its_lease() {
-    let Some(release) = Release::two() else { return };
-    let cluster = Cluster::start(1).await;
-    let directory = new_directory(&cluster, "services");
-    for name in ["deleted", "web"] {
-        write_service(&directory, name, 0, "true", ("1s", "30s"));
-    }
-    let endpoints = format!("--endpoints={}", cluster.addresses(1).client);
-    let arguments = [
-        "agent",
-        "--allow-scripts",
-        "--ttl=1h",
-        &endpoints,
-        directory.to_str().unwrap(),
-    ];
-    let old = Process::start_in(&release.environment(), cluster.files(), "old", arguments);
-    wait_for_states(&cluster, &["deleted passing enabled", "web passing enabled"]).await;
-    let before = instances(&cluster).await.unwrap().remove(1);
-    let instance = format!("--id={}", before.key().id);
-    cluster.run_ok(&["disable", "web", &instance]).await;
-    stop(old).await;
-    fs::remove_file(directory.join("deleted.toml")).unwrap();
-    let new = Process::start(cluster.files(), "new", arguments);
-    wait_for_log(&new, "deregistered default/deleted/").await;
-    assert_eq!(instances(&cluster).await.unwrap()[0].lease(), before.lease());
-    wait_for_states(&cluster, &["web passing disabled"]).await;
-}
-
-#[tokio::test]
 #[ignore = "long: agent"]
 async fn denied_agent_reports_the_lease_of_a_predecessor_with_another_ttl() {
     let guarded = Guarded::start().await;
@@ -476,37 +446,6 @@ async fn guard_keeps_no_service_that_was_deleted_during_a_return_to_an_earlier_l
     fs::remove_file(directory.join("web.toml")).unwrap();
     let _third = guarded.agent_with_ttl("third", "1h");
     guarded.wait_for_returned(&[]).await;
-}
-
-#[tokio::test]
-#[ignore = "long: agent"]
-async fn permitted_service_stays_if_a_lease_from_before_the_enforcement_becomes_hidden() {
-    let Some(release) = Release::two() else { return };
-    for environment in [release.environment(), ProcessEnvironment::default()] {
-        let mut cluster = Cluster::empty();
-        let addresses = cluster.addresses(1);
-        cluster
-            .add_with(environment, addresses, &["--bootstrap".to_owned()])
-            .wait_ready()
-            .await;
-        let directory = new_directory(&cluster, "services");
-        for name in ["web", "db"] {
-            write_service(&directory, name, 0, "true", ("1s", "30s"));
-        }
-        let first = agent(&cluster, "first", &directory, "--allow-scripts --ttl=3s");
-        for name in ["web", "db"] {
-            wait_for_log(&first, &format!("registered default/{name}/")).await;
-        }
-        stop(first).await;
-        let admin = enforce(&cluster).await;
-        set_role(&admin, "web", &["register default/web"]).await;
-        let reader = create_token(&admin, &["admin"], 0).await.secret;
-        let guarded = Guarded { cluster, admin, reader };
-        guarded.wait_for_returned(&[]).await;
-        guarded.issue("web", 0).await;
-        let _second = guarded.agent("second");
-        guarded.wait_for_returned(&[Liveness::Live]).await;
-    }
 }
 
 #[tokio::test]

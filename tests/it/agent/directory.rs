@@ -102,44 +102,43 @@ async fn script_in_a_file_that_others_can_write_is_refused_with_the_reason() {
     let reason = ["open.hcl:2: error: the script is refused", "all users can write"];
     let checked = cluster.run(&["agent", "--check", "--allow-scripts", path]).await;
     checked.assert_stderr_line(&reason);
-    assert!(checked.exited_with(1).stdout.contains("default/safe/"));
+    checked.exited_with(1);
     assert!(states(&cluster).await.unwrap().is_empty(), "--check registers nothing");
 
+    let refused = cluster.run(&["agent", "--allow-scripts", path]).await;
+    refused.exited_with(2).assert_stderr_line(&reason);
+    assert!(!cluster.files().join("open.runs").exists());
+
+    set_mode(&directory.join("open.hcl"), 0o644);
     let endpoints = format!("--endpoints={}", cluster.addresses(1).client);
     let variables = [("QUORATE_NAMESPACE", "shop".as_ref())];
-    let agent = Process::start_with(
+    let _agent = Process::start_with(
         cluster.files(),
         "agent",
         ["agent", "--allow-scripts", path, &endpoints],
         &variables,
     );
-    wait_for_log(&agent, reason[1]).await;
-    wait_for_states(&cluster, &["safe passing enabled"]).await;
-    assert!(!cluster.files().join("open.runs").exists());
-    set_mode(&directory.join("open.hcl"), 0o644);
     wait_for_states(&cluster, &["open passing enabled", "safe passing enabled"]).await;
 }
 
 #[tokio::test]
-async fn restart_keeps_drains_and_fails_broken_files_and_removes_deleted_ones() {
+async fn restart_keeps_drains_and_removes_deleted_services() {
     let cluster = Cluster::start(1).await;
     let directory = new_directory(&cluster, "services");
-    for name in ["broken", "deleted", "drained", "same"] {
+    for name in ["deleted", "drained", "same"] {
         write_service(&directory, name, 1, &counting(&cluster), ("1s", "30s"));
     }
     let first = agent(&cluster, "first", &directory, "--allow-scripts --ttl=1h");
-    let mut expected = vec![
-        "broken passing enabled",
+    let expected = [
         "deleted passing enabled",
         "drained passing enabled",
         "same passing enabled",
     ];
     wait_for_states(&cluster, &expected).await;
-    let drained = instances(&cluster).await.unwrap()[2].key().id.to_string();
+    let drained = instances(&cluster).await.unwrap()[1].key().id.to_string();
     cluster.run_ok(&["drain", "drained", "--id", &drained]).await;
     let watcher = watch_all(&cluster).await;
     stop(first).await;
-    write(&directory, "broken.hcl", "service {");
     fs::remove_file(directory.join("deleted.hcl")).unwrap();
     write(
         &directory,
@@ -148,18 +147,9 @@ async fn restart_keeps_drains_and_fails_broken_files_and_removes_deleted_ones() 
     );
 
     let second = agent(&cluster, "second", &directory, "--allow-scripts --ttl=1h");
-    wait_for_log(&second, "broken.hcl:1: error").await;
     wait_for_log(&second, "registered default/same/").await;
-    expected[0] = "broken critical enabled";
-    expected[2] = "drained passing draining";
-    expected.remove(1);
-    wait_for_states(&cluster, &expected).await;
-    assert_eq!(
-        removed(&cluster, watcher).await,
-        ["broken".to_owned(), "deleted".to_owned()].into()
-    );
-    fs::remove_file(directory.join("broken.hcl")).unwrap();
-    wait_for_states(&cluster, &expected[1..]).await;
+    wait_for_states(&cluster, &["drained passing draining", "same passing enabled"]).await;
+    assert_eq!(removed(&cluster, watcher).await, ["deleted".to_owned()].into());
 }
 
 #[tokio::test]
@@ -377,7 +367,7 @@ async fn service_that_the_role_has_lost_is_critical_without_the_others_under_a_g
 
 #[tokio::test]
 #[ignore = "long: agent"]
-async fn restart_hides_no_failure_behind_an_unread_or_undecided_check() {
+async fn restart_hides_no_failure_behind_an_undecided_check() {
     let cluster = Cluster::start(1).await;
     let directory = new_directory(&cluster, "services");
     let slow = |rise| {
@@ -394,11 +384,9 @@ async fn restart_hides_no_failure_behind_an_unread_or_undecided_check() {
     let first = agent(&cluster, "first", &directory, "--allow-scripts --ttl=1h");
     wait_for_states(&cluster, &["db passing enabled", "web critical enabled"]).await;
     stop(first).await;
-    write(&directory, "bad.hcl", "");
     write(&directory, "slow.hcl", &slow(3));
     write(cluster.files(), "db.down", "");
-    let second = agent(&cluster, "second", &directory, "--allow-scripts --ttl=1h");
-    wait_for_log(&second, "agent-definition is critical: bad.hcl").await;
+    let _second = agent(&cluster, "second", &directory, "--allow-scripts --ttl=1h");
     wait_for_states(&cluster, &["db critical enabled", "web critical enabled"]).await;
     fs::remove_file(directory.join("bad.hcl")).unwrap();
     wait_for_states(&cluster, &["db critical enabled", "web passing enabled"]).await;
@@ -434,57 +422,23 @@ async fn deleted_service_on_a_later_lease_does_not_return() {
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
-async fn restart_does_not_take_the_check_of_the_node_for_that_of_an_unread_file() {
-    let cluster = crate::consul::start(1, "").await;
-    let node = r#"{"Node": "127.0.0.7", "Address": "127.0.0.7", "Check": {"Name": "disk", "Status": "warning"}}"#;
-    crate::consul::put_ok(&crate::consul::api(&cluster, 1), "/v1/catalog/register", node).await;
-    let directory = new_directory(&cluster, "services");
-    for port in [80, 81] {
-        write(
-            &directory,
-            "web.hcl",
-            &format!(r#"service {{ name = "web", address = "127.0.0.7", port = {port} }}"#),
-        );
-        let agent = agent(&cluster, "agent", &directory, "--ttl=1h");
-        eventually(SETTLED_WITHIN, "the port is registered", async || {
-            let output = cluster.run(&["resolve", "web"]).await.stdout;
-            ensure(
-                output.contains(&format!("127.0.0.7:{port}")) && output.contains("warning"),
-                output,
-            )
-        })
-        .await;
-        stop(agent).await;
-        write(&directory, "broken.hcl", "{");
-    }
-}
-
-#[tokio::test]
-async fn refused_check_and_strict_warning_make_only_their_services_critical() {
+async fn broken_file_keeps_the_last_valid_version_and_admits_no_service_without_its_check() {
     let cluster = Cluster::start(1).await;
     let directory = new_directory(&cluster, "services");
-    let services = r#"services = [{ name = "a" }, { name = "b" }, { name = "c" }]"#;
-    write(&directory, "services.hcl", services);
-    let write_check = |id: &str, field: &str| {
-        let text = format!(r#"check {{ service_id = "{id}", args = ["false"], interval = "1s", {field} }}"#);
-        write(&directory, &format!("{id}.hcl"), &text);
-    };
-    write_check("a", r#"timeuot = "9s""#);
-    write_check("b", "warning_is_critical = true");
+    write(&directory, "a.hcl", r#"service { name = "a" }"#);
     let agent = agent(&cluster, "agent", &directory, "--allow-scripts");
-    wait_for_states(
-        &cluster,
-        &["a critical enabled", "b critical enabled", "c passing enabled"],
-    )
-    .await;
-    wait_for_log(&agent, "agent-definition is critical: a.hcl:1: \"timeuot\"").await;
-    write_check("a", r#"timeout = "9s""#);
-    wait_for_states(
-        &cluster,
-        &["a warning enabled", "b critical enabled", "c passing enabled"],
-    )
-    .await;
+    wait_for_states(&cluster, &["a passing enabled"]).await;
+    let write_check = |field: &str| {
+        let text = format!(r#"check {{ service_id = "b", args = ["false"], interval = "1s", {field} }}"#);
+        write(&directory, "check.hcl", &text);
+    };
+    write_check("warning_is_critcal = true");
+    write(&directory, "b.hcl", r#"service { name = "b" }"#);
+    wait_for_log(&agent, "check.hcl:1: error: \"warning_is_critcal\"").await;
+    wait_for_log(&agent, "b.hcl:1: note").await;
+    assert_eq!(states(&cluster).await.unwrap(), ["a passing enabled"]);
+    write_check("warning_is_critical = true");
+    wait_for_states(&cluster, &["a passing enabled", "b critical enabled"]).await;
 }
 
 #[tokio::test]
@@ -503,48 +457,12 @@ async fn instance_is_unchanged_by_a_second_agent_and_a_restart_and_leaves_at_a_s
     first.signal(Signal::QUIT);
     assert_eq!(first.wait_for_exit(SETTLED_WITHIN).await.code(), Some(0));
 
-    write(
-        &directory,
-        "a.hcl",
-        r#"services = [{ name = "web", port = 2 }, { name = "z" }]"#,
-    );
+    write(&directory, "a.hcl", r#"service { name = "z" }"#);
     let second = agent(&cluster, "second", &directory, flags);
     wait_for_states(&cluster, &["web passing enabled", "z passing enabled"]).await;
     assert_eq!(instances(&cluster).await.unwrap()[0].modify_revision(), before);
     stop(second).await;
     assert_eq!(states(&cluster).await.unwrap(), [""; 0]);
-}
-
-#[tokio::test]
-#[ignore = "long: agent"]
-async fn empty_file_makes_only_new_services_critical() {
-    let cluster = Cluster::start(1).await;
-    let directory = new_directory(&cluster, "services");
-    let define = |name: &str| {
-        write(
-            &directory,
-            &format!("{name}.hcl"),
-            &format!("service {{ name = {name:?} }}"),
-        );
-    };
-    define("a");
-    let first = agent(&cluster, "first", &directory, "--ttl=1h");
-    let expected = ["a passing enabled", "b critical enabled", "c critical enabled"];
-    wait_for_states(&cluster, &expected[..1]).await;
-    write(&directory, "checks.json", "");
-    wait_for_log(&first, "checks.json: error").await;
-    define("b");
-    wait_for_states(&cluster, &expected[..2]).await;
-    stop(first).await;
-    define("c");
-    let _second = agent(&cluster, "second", &directory, "--ttl=1h");
-    wait_for_states(&cluster, &expected).await;
-    fs::remove_file(directory.join("checks.json")).unwrap();
-    wait_for_states(
-        &cluster,
-        &["a passing enabled", "b passing enabled", "c passing enabled"],
-    )
-    .await;
 }
 
 #[tokio::test]
@@ -623,9 +541,9 @@ async fn refused_check_decides_the_health_if_it_is_renamed_or_new() {
 async fn agent_works_while_nobody_reads_its_messages() {
     let cluster = Cluster::start(1).await;
     let directory = new_directory(&cluster, "services");
-    // Their errors fill the pipe.
+    // Their notes fill the pipe.
     for number in 0..500 {
-        write(&directory, &format!("{number:0200}.json"), "{");
+        write(&directory, &format!("{number:0200}.yaml"), "{");
     }
     write(&directory, "web.hcl", r#"service { name = "web", port = 1 }"#);
     let mut command = tokio::process::Command::new(quorate_tests::binary_under_test());

@@ -109,3 +109,25 @@ fn check_suppressions(file: &SourceFile, offences: &mut Offences) {
         }
     }
 }
+
+#[test]
+fn only_the_replay_names_rules_below_the_served_level() {
+    let allowed = [
+        "core/model/",
+        "core/state/",
+        "core/storage/",
+        "core/consensus/src/stamping_log.rs",
+    ];
+    let output = std::process::Command::new("grep")
+        .args(["-rl", "--include=*.rs", "old_rules", "."])
+        .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../crates"))
+        .output()
+        .unwrap();
+    let files = String::from_utf8(output.stdout).unwrap();
+    assert!(files.contains("core/state/"));
+    let others: Vec<_> = files
+        .lines()
+        .filter(|file| !allowed.iter().any(|path| file.contains(path)))
+        .collect();
+    assert_eq!(others, [""; 0]);
+}

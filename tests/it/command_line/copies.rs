@@ -76,9 +76,7 @@ async fn role_set_removes_the_mirror_rules_that_it_omits() {
         (&[rule][..], 0, json!([rule])),
         (&["cluster-read"], 0, json!([])),
         (&[rule], 0, json!([rule])),
-        (&[rule, "--no-mirror-rules"], 2, json!([rule])),
         (&["mirror default/*"], 2, json!([rule])),
-        (&["cluster-read", "--no-mirror-rules"], 0, json!([])),
     ] {
         let line = [&["role", "set", "east"], arguments].concat();
         cluster.run(&line).await.exited_with(code);

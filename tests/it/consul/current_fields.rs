@@ -62,8 +62,15 @@ async fn check_in_the_catalog_keeps_a_definition_without_secrets() {
     let found = api.get("/v1/health/node/db").await.ok();
     assert_eq!(found[0]["Definition"], definition);
     assert_eq!(found[0]["Type"], "http");
-    let secret = json!({"HTTP": "http://10.0.0.1/", "Header": {"Authorization": ["a"]}});
-    assert_eq!(put(&api, "/v1/catalog/register", registration(&secret)).await.0, 501);
+    for (definition, status) in [
+        (json!({"Header": {"Authorization": ["a"]}}), 501),
+        (json!({"Headers": {"Authorization": ["a"]}}), 400),
+        (json!({"Interval": "10"}), 400),
+        (json!({"TLSSkipVerify": "true"}), 400),
+    ] {
+        let refused = put(&api, "/v1/catalog/register", registration(&definition)).await;
+        assert_eq!(refused.0, status, "{definition}");
+    }
 }
 
 #[tokio::test]

@@ -1,9 +1,9 @@
 //! The log entries of requests, and registrations of release 1.
 
-use quorate_tests::{Cluster, ProcessEnvironment, READY_WITHIN, Release, ensure, eventually};
+use quorate_tests::{READY_WITHIN, ensure, eventually};
 use serde_json::json;
 
-use super::{REGISTER, address, api, passing, put, put_ok, register, start};
+use super::{api, put_ok, register, start};
 
 #[tokio::test]
 async fn each_request_is_at_most_one_log_entry() {
@@ -70,60 +70,41 @@ async fn request_for_a_large_node_changes_all_its_services() {
 
 #[tokio::test]
 #[ignore = "long: clusters"]
-async fn shorter_of_two_ttls_of_release_one_expires_after_the_upgrade() {
-    let Some(release) = Release::one() else {
-        return;
+async fn shorter_of_two_ttls_expires_in_a_registration_that_was_stored_without_options() {
+    use quorate_client::{Lifetime, RegisterOptions};
+    use quorate_model::{InstanceSpec, Takeover};
+
+    let cluster = start(1, "").await;
+    let api = api(&cluster, 1);
+    let check = |id: &str, ttl: &str| json!({ "CheckID": id, "TTL": ttl, "Status": "passing" });
+    let definition = json!({ "Name": "old", "Checks": [check("long", "1h"), check("short", "3s")] });
+    register(&api, definition.clone()).await;
+    let client = cluster.client();
+    let listed = client.list_instances(&quorate_tests::service("old")).await.unwrap();
+    let instance = &listed.value.instances[0];
+    let mut parts = instance.spec().clone().into_parts();
+    parts.checks = parts.checks.as_slice().to_vec().try_into().unwrap();
+    let options = RegisterOptions {
+        spec: InstanceSpec::new(parts).unwrap(),
+        takeover: Takeover::Allowed,
+        lifetime: Lifetime::Lease(instance.lease().unwrap()),
     };
-    let mut cluster = Cluster::empty();
-    let flags = [
-        "--bootstrap".to_owned(),
-        format!("--listen-consul={}", address(&cluster, 1)),
-    ];
-    cluster
-        .add_with(release.environment(), cluster.addresses(1), &flags)
-        .wait_ready()
-        .await;
-    let (api, member) = (api(&cluster, 1), cluster.member(1));
-    let service = |name: &str| {
-        let check = |id: &str, ttl: &str| json!({ "CheckID": format!("{name}-{id}"), "TTL": ttl, "Status": "passing" });
-        json!({ "Name": name, "Checks": [check("long", "1h"), check("short", "3s")] })
-    };
-    register(&api, service("old")).await;
-    member.terminate().await;
-    member.set_environment(ProcessEnvironment::default());
-    member.start();
-    member.wait_ready().await;
-    register(&api, service("pending")).await;
-    let post = json!({ "Name": "rpc", "Check": { "HTTP": "http://10.0.0.1/", "Method": "POST", "Interval": "1h" } });
-    let (status, text) = put(&api, REGISTER, post).await;
-    assert!(status == 412 && text.contains("upgrade finish"), "{status} {text}");
-    cluster.run_ok(&["upgrade", "finish"]).await;
-    for is_registered_again in [false, true] {
-        for name in ["old", "pending"] {
-            if is_registered_again {
-                register(&api, service(name)).await;
-            }
-            eventually(READY_WITHIN, "the service passes", async || {
-                put_ok(&api, &format!("/v1/agent/check/pass/{name}-short"), "").await;
-                ensure(passing(&api, name).await == [name], "it is critical")
-            })
-            .await;
-        }
-        eventually(READY_WITHIN, "only the short checks expire", async || {
-            let checks = api.get("/v1/agent/checks").await.ok();
-            let statuses =
-                ["old-long", "old-short", "pending-long", "pending-short"].map(|id| checks[id]["Status"].clone());
-            ensure(
-                statuses == ["passing", "critical", "passing", "critical"],
-                checks.to_string(),
-            )
-        })
-        .await;
+    client
+        .register(&instance.key().service, &instance.key().id, options)
+        .await
+        .unwrap();
+    for id in ["long", "short"] {
+        put_ok(&api, &format!("/v1/agent/check/pass/{id}"), "").await;
     }
-    assert!(
-        !cluster.run_ok(&["lease", "list"]).await.contains("consul-check"),
-        "the old timers are revoked"
-    );
+    assert!(cluster.run_ok(&["lease", "list"]).await.contains("consul-check"));
+    eventually(READY_WITHIN, "only the short check expires", async || {
+        let checks = api.get("/v1/agent/checks").await.ok();
+        let statuses = ["long", "short"].map(|id| checks[id]["Status"].clone());
+        ensure(statuses == ["passing", "critical"], checks.to_string())
+    })
+    .await;
+    register(&api, definition).await;
+    assert!(!cluster.run_ok(&["lease", "list"]).await.contains("consul-check"));
 }
 
 #[tokio::test]

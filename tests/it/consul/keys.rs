@@ -1,14 +1,14 @@
 //! `/v1/kv`: indexes, blocking queries, and the same keys in the native API.
 
 use futures::future::join_all;
-use quorate_tests::{Cluster, ProcessEnvironment, READY_WITHIN, Release};
+use quorate_tests::READY_WITHIN;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use super::{
-    address, api,
+    api,
     blocking::{index, statistic, wait_for_queries},
-    put, put_ok, start,
+    start,
 };
 use crate::http::client::{HttpApi, Reply};
 
@@ -279,43 +279,4 @@ async fn overload_has_the_status_that_holders_of_locks_retry() {
         "{} {text}",
         refused.status
     );
-}
-
-#[tokio::test]
-async fn keys_and_sessions_need_a_finished_upgrade() {
-    let Some(release) = Release::one() else { return };
-    let mut cluster = Cluster::empty();
-    let flags = [
-        "--bootstrap".to_owned(),
-        format!("--listen-consul={}", address(&cluster, 1)),
-    ];
-    cluster.add_with(release.environment(), cluster.addresses(1), &flags);
-    let (member, api) = (cluster.member(1), api(&cluster, 1));
-    member.wait_ready().await;
-    member.terminate().await;
-    member.set_environment(ProcessEnvironment::default());
-    member.start();
-    member.wait_ready().await;
-    let id = "00000000-0000-0000-0000-000000000001";
-    let paths = quorate_consul::routes()
-        .filter(|(_, path, _)| ["kv", "session", "txn"].iter().any(|it| path[4..].starts_with(it)));
-    for (method, path, _) in paths {
-        let (argument, body) = (
-            if path.ends_with('/') { id } else { "" },
-            match path {
-                "/v1/txn" => "[]",
-                "/v1/session/create" => r#"{"TTL": "1h"}"#,
-                _ => "",
-            },
-        );
-        let reply = api.send(method.as_str(), &format!("{path}{argument}"), body).await;
-        let text = String::from_utf8_lossy(&reply.body);
-        assert!(
-            reply.status == 412 && text.contains("quorate upgrade finish"),
-            "{path}: {text}"
-        );
-    }
-    cluster.run_ok(&["upgrade", "finish"]).await;
-    put_ok(&api, "/v1/kv/a", "1").await;
-    assert_eq!(put(&api, "/v1/session/create", r#"{"TTL": "1h"}"#).await.0, 200);
 }

@@ -2,7 +2,6 @@
 
 use std::fs;
 
-use quorate_model::FeatureLevel;
 use quorate_tests::{Cluster, Process, ProcessEnvironment, READY_WITHIN, Release, ensure, eventually, run_program};
 use serde_json::{Value, json};
 
@@ -125,26 +124,21 @@ async fn released_binaries_resolve_and_watch_a_large_service() {
             .await
             .ok();
     };
-    for release in Release::all() {
-        // Version 0.1.0 cannot read the ids of the Consul API.
-        if release.version != "0.1.0" {
-            register(&api, large("b")).await;
-        }
-        store("10.0.0.2").await;
-        let arguments = ["resolve", "web", "--output=json", &endpoints];
-        let output = run_program(release.binary.to_str().unwrap(), &arguments)
-            .await
-            .exited_with(0)
-            .stdout;
-        assert!(output.contains("10.0.0.2"), "{output}");
-        let is_truncated = release.level < FeatureLevel::LARGE_INSTANCES;
-        assert_eq!(output.contains("quorate.truncated"), is_truncated, "{output}");
-        let (name, arguments) = (format!("watch-{}", release.level), ["watch", "web", &endpoints]);
-        let watch = Process::start_in(&release.environment(), cluster.files(), &name, arguments);
-        wait_for_text(&watch, "10.0.0.2").await;
-        store("10.0.0.3").await;
-        wait_for_text(&watch, "10.0.0.3").await;
-    }
+    let Some(release) = Release::last() else { return };
+    register(&api, large("b")).await;
+    store("10.0.0.2").await;
+    let arguments = ["resolve", "web", "--output=json", &endpoints];
+    let output = run_program(release.binary.to_str().unwrap(), &arguments)
+        .await
+        .exited_with(0)
+        .stdout;
+    assert!(output.contains("10.0.0.2"), "{output}");
+    assert!(!output.contains("quorate.truncated"), "{output}");
+    let (name, arguments) = (format!("watch-{}", release.level), ["watch", "web", &endpoints]);
+    let watch = Process::start_in(&release.environment(), cluster.files(), &name, arguments);
+    wait_for_text(&watch, "10.0.0.2").await;
+    store("10.0.0.3").await;
+    wait_for_text(&watch, "10.0.0.3").await;
 }
 
 #[tokio::test]
@@ -165,53 +159,8 @@ async fn agent_and_mirrors_keep_a_large_service_whole() {
         .iter()
         .for_each(assert_whole);
 
-    let Some(release) = Release::two() else { return };
+    let Some(release) = Release::last() else { return };
     let _released = mirror(&release.environment(), "released", &from, &target);
     let copies = wait_for_instances(&target, "web", 3).await;
     assert_eq!(copies[2]["metadata"]["quorate.truncated"], "");
-}
-
-#[tokio::test]
-#[ignore = "long: upgrades"]
-async fn large_service_is_refused_below_level_4_and_blocks_no_other_copy() {
-    let Some(release) = Release::two() else { return };
-    let (source, mut old) = (start(1, "").await, Cluster::empty());
-    let flags = [
-        "--bootstrap".to_owned(),
-        format!("--listen-consul={}", address(&old, 1)),
-    ];
-    old.add_with(release.environment(), old.addresses(1), &flags)
-        .wait_ready()
-        .await;
-    let (source_api, old_api) = (api(&source, 1), api(&old, 1));
-    let (current, from) = (ProcessEnvironment::default(), source.addresses(1).client.to_string());
-    register(&source_api, large("a")).await;
-    // Version 0.3.0 stores a few long tags in the attributes.
-    let few = json!(tags().split_off(116));
-    register(&source_api, json!({ "Name": "few", "Port": 80, "Tags": few })).await;
-    let member = old.member(1);
-    for (copies, name) in [(1, "released"), (2, "pending")] {
-        let process = mirror(&current, name, &from, &old);
-        wait_for_text(&process, "need feature level 4").await;
-        wait_for_instances(&old, "few", copies).await;
-        assert_eq!(old_api.get("/v1/catalog/service/few").await.ok()[0]["ServiceTags"], few);
-        drop(process);
-        member.terminate().await;
-        member.set_environment(ProcessEnvironment::default());
-        member.start();
-        member.wait_ready().await;
-    }
-    register(&old_api, json!({ "Name": "own", "Tags": few })).await;
-    let (status, text) = put(&old_api, REGISTER, large("a")).await;
-    assert!(status == 412 && text.contains("upgrade finish"), "{status} {text}");
-    let native = json!({ "endpoints": [{ "address": "10.0.0.2", "port": 80 }], "tags": tags() });
-    let http = HttpApi::of(member);
-    let reply = http
-        .send("PUT", "/v1/services/web/instances/c", native.to_string())
-        .await;
-    assert_eq!(reply.reason(), "UPGRADE_PENDING");
-
-    old.run_ok(&["upgrade", "finish"]).await;
-    register(&old_api, large("a")).await;
-    assert_whole(&wait_for_instances(&old, "web", 1).await[0]);
 }

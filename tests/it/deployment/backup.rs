@@ -48,7 +48,7 @@ async fn snapshot_saved_under_load_is_restored_into_a_cluster_that_grows() {
 
     new.add(&[]).wait_ready().await;
     check_catalog(&new, &saved, &history, &before).await;
-    let overrides = new.client().list_overrides(None).await.unwrap().value;
+    let overrides = new.client().list_overrides(None).await.unwrap().value.overrides;
     assert_eq!(overrides.len(), 1);
     assert_eq!(overrides[0].spec.target(), &disabled);
     assert_eq!(number(&restored, "overrides"), 1);

@@ -104,16 +104,15 @@ async fn package_upgrades_a_cluster_of_each_release_without_a_failed_call() {
         return skip(&problem);
     }
     make_packages();
-    for release in Release::all() {
-        for original in originals() {
-            match Root::copy_of(&original).and_then(|root| Ok((root, Network::make(3)?))) {
-                Ok((root, network)) => {
-                    upgrade(root, &network, &release.binary).await;
-                    let (version, system) = (release.version, original.display());
-                    report_figure(format_args!("the package replaced version {version} on {system}"));
-                }
-                Err(problem) => skip(&problem),
+    let Some(release) = Release::last() else { return };
+    for original in originals() {
+        match Root::copy_of(&original).and_then(|root| Ok((root, Network::make(3)?))) {
+            Ok((root, network)) => {
+                upgrade(root, &network, &release.binary).await;
+                let (version, system) = (release.version, original.display());
+                report_figure(format_args!("the package replaced version {version} on {system}"));
             }
+            Err(problem) => skip(&problem),
         }
     }
 }

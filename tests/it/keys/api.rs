@@ -2,7 +2,6 @@
 
 mod large;
 mod locks;
-mod upgrade;
 
 use quorate_proto::registry::{self as pb, transact_request::condition::Requires};
 use quorate_tests::Cluster;

@@ -7,7 +7,7 @@ use std::{
 };
 
 use quorate_client::{
-    Client, Error, LeaseReport, Propagation, Reason, ResetReason, SetEnforcement,
+    Client, Error, LeaseState, Propagation, Reason, ResetReason, SetEnforcement,
     keys::{KeyEvent, KeyWatcher, Keys, Lock, LockOptions},
     model::Role,
 };
@@ -69,8 +69,8 @@ async fn lock(keys: &Keys, options: LockOptions) -> Lock {
     in_time(keys.lock(name("job"), options)).await.unwrap()
 }
 
-async fn leases(client: &Client) -> Vec<LeaseReport> {
-    client.list_lease_reports(false).await.unwrap().value
+async fn leases(client: &Client) -> Vec<LeaseState> {
+    client.list_leases(false).await.unwrap().value
 }
 
 /// Writes a key, and waits for its propagation up to `wait_ms`.
@@ -183,7 +183,7 @@ async fn write_takes_effect_once_after_a_lost_response_and_is_not_repeated_witho
     let revoke_all = async || {
         for lease in leases(&direct).await {
             assert!(lease.strict);
-            direct.revoke_lease(lease.state.lease.id).await.unwrap();
+            direct.revoke_lease(lease.lease.id).await.unwrap();
         }
     };
     for (key, loses_lease) in [("repeated", false), ("unknown", true)] {
@@ -332,7 +332,7 @@ async fn lock_passes_to_a_waiter_whose_lease_was_revoked_and_leaves_no_lease() {
     let token = first.token();
     let releasing = async {
         let waiter = eventually(SETTLED_WITHIN, "the waiter has a lease", async || {
-            leases(&client).await.get(1).map(|it| it.state.lease.id).ok_or("none")
+            leases(&client).await.get(1).map(|it| it.lease.id).ok_or("none")
         });
         let revoked = waiter.await;
         client.revoke_lease(revoked).await.unwrap();

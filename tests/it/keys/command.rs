@@ -385,8 +385,5 @@ async fn role_set_removes_and_lists_the_rules_for_keys_that_it_omits() {
     let token = file(&cluster, "token", ok(&cluster, "token create --role shop").await);
     let permissions = ok(&cluster, &format!("access check --token-file {token}")).await;
     assert!(permissions.contains(rule), "{permissions}");
-    assert_eq!(
-        set(&["cluster-read", "--no-key-rules"]).await,
-        json!([["cluster-read"], []])
-    );
+    assert_eq!(set(&["cluster-read"]).await, json!([["cluster-read"], []]));
 }

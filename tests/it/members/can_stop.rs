@@ -1,8 +1,6 @@
 //! `member can-stop`, and the survival of zones.
 
-use quorate_tests::{Cluster, ProcessEnvironment, READY_WITHIN, Release, ensure, eventually};
-
-use crate::upgrades::rolling;
+use quorate_tests::{Cluster, READY_WITHIN, ensure, eventually};
 
 async fn wait_for_yes(cluster: &Cluster, selection: &str) {
     let printed = cluster.run_ok(&["member", "can-stop", selection, "--wait"]).await;
@@ -51,27 +49,6 @@ async fn no_member_can_stop_directly_after_the_failure_of_another_one() {
     }
     let isolated = cluster.run(&["member", "can-stop", &failed]).await;
     assert!(matches!(isolated.code(), Some(1 | 4)), "{}", isolated.stderr);
-}
-
-#[tokio::test]
-#[ignore = "long: upgrades"]
-async fn can_stop_guards_each_step_of_a_rolling_upgrade() {
-    for release in [Release::one(), Release::two()].into_iter().flatten() {
-        let cluster = rolling::start(&release).await;
-        let allowed = cluster.run(&["member", "can-stop", "3", "--wait"]).await.exited_with(0);
-        allowed.assert_stderr_line(&["warning: member 1", "cannot test its disk"]);
-        for (number, next) in [(3, "2"), (2, "1"), (1, "3")] {
-            let member = cluster.member(number);
-            wait_for_yes(&cluster, &number.to_string()).await;
-            member.terminate().await;
-            wait_for_yes(&cluster, &number.to_string()).await;
-            assert_no(&cluster, next, 1, &[&format!("member {number}"), "does not respond"]).await;
-            member.set_environment(ProcessEnvironment::default());
-            member.start();
-        }
-        wait_for_yes(&cluster, "3").await;
-        assert_no(&cluster, "--zone=a", 3, &["zones need feature level 4"]).await;
-    }
 }
 
 #[tokio::test]

@@ -92,9 +92,8 @@ async fn node_gives_up_replacing_a_running_member_also_after_its_restart() {
 #[tokio::test]
 #[ignore = "long: upgrades"]
 async fn node_gives_up_replacing_a_running_member_of_each_release() {
-    for release in Release::all() {
-        replace_running_member(&release.environment()).await;
-    }
+    let Some(release) = Release::last() else { return };
+    replace_running_member(&release.environment()).await;
 }
 
 async fn replace_running_member(environment: &ProcessEnvironment) {

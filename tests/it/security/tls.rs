@@ -3,9 +3,8 @@
 use std::path::PathBuf;
 
 use quorate_client::{Client, SecurityStatus, TlsMode, TlsOptions};
-use quorate_model::MemberId;
 use quorate_tests::{
-    Cluster, Member, ProcessEnvironment, READY_WITHIN, Release,
+    Cluster, Member, ProcessEnvironment, READY_WITHIN,
     certificates::{Authority, Issued},
     ensure, eventually, id, parts, registration, service,
 };
@@ -168,7 +167,7 @@ async fn member_is_degraded_while_its_certificate_lacks_its_address() {
     for (name, expected) in [("other.example.com", &["certificate-lacks-address"][..]), (&ip, &[])] {
         (tls.clients.server(&[name])).write(&tls.cluster.files().join("tls-1"), "server");
         eventually(READY_WITHIN, "the status follows the certificate", async || {
-            let problems = member.client().status_report().await.unwrap().value.problems;
+            let problems = member.client().status().await.unwrap().value.problems;
             let kinds = problems.iter().map(|problem| problem.kind.as_str());
             ensure(kinds.eq(expected.iter().copied()), format!("{problems:?}"))
         })
@@ -191,23 +190,4 @@ async fn changed_certificate_is_used_without_a_restart() {
         client.status().await.map(drop).map_err(|error| error.to_string())
     })
     .await;
-}
-
-#[tokio::test]
-async fn member_with_optional_tls_joins_members_of_the_first_release() {
-    let Some(release) = Release::zero() else { return };
-    let mut tls = TlsCluster::new();
-    let first = tls.cluster.addresses(1);
-    tls.cluster
-        .add_with(release.environment(), first, &["--bootstrap".to_owned()])
-        .wait_ready()
-        .await;
-    let peer = tls.peers.peer();
-    tls.mode = "optional";
-    let member = tls.join(&peer);
-    // Its client port accepts plain text as well.
-    member.wait_ready().await;
-    assert!(member.log().contains("using plain text"), "{}", member.log());
-    let member = tls.cluster.member(2);
-    assert_eq!(tls.security(member).await.plain_text_peers, [MemberId::FIRST]);
 }

@@ -2,17 +2,14 @@
 
 use std::{fs, path::PathBuf, process::Stdio};
 
-use quorate_tests::{Cluster, Member, READY_WITHIN, Release, SETTLED_WITHIN, ensure, eventually, report_figure};
+use quorate_tests::{Cluster, Member, READY_WITHIN, SETTLED_WITHIN, ensure, eventually, report_figure};
 use tokio::{
     io::AsyncReadExt as _,
     process::{Child, Command},
     time::timeout,
 };
 
-use super::{
-    SHORT_LOG, complete_timeline, files_in, having, json_at, lines, list, pass_snapshot, register, released_events,
-    run_at,
-};
+use super::{SHORT_LOG, complete_timeline, files_in, having, json_at, lines, list, pass_snapshot, register, run_at};
 use crate::http::client::HttpApi;
 
 /// Takes a lease (`F_SETLEASE` with `F_WRLCK`) on each file, so that Linux blocks each `open` of another process, for
@@ -179,12 +176,6 @@ async fn file_that_no_member_has_is_a_gap_and_earlier_responses_are_refused() {
         lines(&json_at(member, "events web").await["events"], "kind id"),
         expected
     );
-    if let Some(release) = Release::two() {
-        assert_eq!(
-            lines(&released_events(&release, member).await["events"], "kind id"),
-            expected
-        );
-    }
 }
 
 #[tokio::test]

@@ -4,7 +4,6 @@ mod callers;
 mod members;
 mod metrics;
 mod minimum;
-mod releases;
 mod timeline;
 mod versions;
 

@@ -110,7 +110,7 @@ async fn overrides_outlast_registrations_restarts_of_all_members_and_snapshots()
         ..SettingsPatch::default()
     };
     client
-        .set_service_settings(&service(SERVICE), patch, false)
+        .configure_service(&service(SERVICE), patch, None, false)
         .await
         .unwrap();
     register(&client, "a", "z").await;
@@ -135,7 +135,7 @@ async fn overrides_outlast_registrations_restarts_of_all_members_and_snapshots()
     cluster.converge(SETTLED_WITHIN).await;
     assert_eq!(list(&client).await, before);
     assert_eq!(available(&client).await, [""; 0]);
-    let settings = client.get_service_settings(&service(SERVICE)).await.unwrap().value;
+    let settings = client.service_config(&service(SERVICE)).await.unwrap().value;
     assert!(settings.customized);
     assert_eq!(settings.settings.protect_minimum.get(), 2);
 }
@@ -187,7 +187,7 @@ async fn expiration_of_an_override_pauses_while_there_is_no_leader() {
     let stale = remaining_member.client().with_consistency(Consistency::Stale);
     eventually(SETTLED_WITHIN, "the remaining member has the override", async || {
         let listed = stale.list_overrides(None).await.map_err(|error| error.to_string())?;
-        ensure(listed.value.len() == 1, "not yet".to_owned())
+        ensure(listed.value.overrides.len() == 1, "not yet".to_owned())
     })
     .await;
 
@@ -200,7 +200,7 @@ async fn expiration_of_an_override_pauses_while_there_is_no_leader() {
         ensure(leaderless.elapsed() > duration, "not yet")
     })
     .await;
-    assert_eq!(stale.list_overrides(None).await.unwrap().value.len(), 1);
+    assert_eq!(stale.list_overrides(None).await.unwrap().value.overrides.len(), 1);
 
     let outage = leaderless.elapsed();
     for member in &down {
@@ -247,7 +247,12 @@ async fn overrides_are_listed_in_order_across_pages_and_by_service() {
     assert_eq!(all.len(), 1_102);
     assert!(all.is_sorted_by_key(|current| current.spec.target().clone()));
     assert_eq!(all[0].spec.target().kind(), OverrideKind::ZoneOut);
-    let touching = client.list_overrides(Some(&service("ledger"))).await.unwrap().value;
+    let touching = client
+        .list_overrides(Some(&service("ledger")))
+        .await
+        .unwrap()
+        .value
+        .overrides;
     let touching: Vec<String> = touching
         .iter()
         .map(|current| current.spec.target().to_string())
@@ -392,7 +397,7 @@ async fn cleared(client: &Client, spec: OverrideSpec) -> bool {
 }
 
 async fn list(client: &Client) -> Vec<OverrideState> {
-    client.list_overrides(None).await.unwrap().value
+    client.list_overrides(None).await.unwrap().value.overrides
 }
 
 fn disable(name: &str) -> OverrideSpec {

@@ -14,26 +14,25 @@ use super::rolling::{restart, start};
 #[tokio::test]
 #[ignore = "long: upgrades"]
 async fn finish_fails_at_each_member_and_names_the_older_ones() {
-    for release in [Release::one(), Release::two(), Release::three()].into_iter().flatten() {
-        let cluster = start(&release).await;
-        restart(cluster.member(2), ProcessEnvironment::default()).await;
-        for asked in cluster.members() {
-            let endpoints = format!("--endpoints={}", asked.addresses().client);
-            let refused = run(["upgrade", "finish", "--output=json", &endpoints])
-                .await
-                .exited_with(1);
-            assert_eq!(refused.stdout, "");
-            for member in cluster.members() {
-                let named = format!("{} still runs version {}", member.addresses().peer, release.version);
-                assert_eq!(refused.stderr.contains(&named), member.number() != 2, "{refused:?}");
-            }
-            let status = run(["upgrade", "status", "--output=json", &endpoints])
-                .await
-                .exited_with(0);
-            let status: Value = serde_json::from_str(&status.stdout).unwrap();
-            assert_eq!(status["featureLevel"], release.level.get());
-            assert_eq!(status["targetFeatureLevel"], FeatureLevel::NEWEST.get());
+    let Some(release) = Release::last() else { return };
+    let cluster = start(&release).await;
+    restart(cluster.member(2), ProcessEnvironment::default()).await;
+    for asked in cluster.members() {
+        let endpoints = format!("--endpoints={}", asked.addresses().client);
+        let refused = run(["upgrade", "finish", "--output=json", &endpoints])
+            .await
+            .exited_with(1);
+        assert_eq!(refused.stdout, "");
+        for member in cluster.members() {
+            let named = format!("{} still runs version {}", member.addresses().peer, release.version);
+            assert_eq!(refused.stderr.contains(&named), member.number() != 2, "{refused:?}");
         }
+        let status = run(["upgrade", "status", "--output=json", &endpoints])
+            .await
+            .exited_with(0);
+        let status: Value = serde_json::from_str(&status.stdout).unwrap();
+        assert_eq!(status["featureLevel"], release.level.get());
+        assert_eq!(status["targetFeatureLevel"], FeatureLevel::NEWEST.get());
     }
 }
 
@@ -73,9 +72,8 @@ async fn publish(directory: &Path, name: &str, target: &Cluster) {
 #[tokio::test]
 #[ignore = "long: upgrades"]
 async fn schedule_agent_and_mirror_of_a_release_run_through_an_upgrade() {
-    for release in [Release::two(), Release::three()].into_iter().flatten() {
-        upgrade_with_programs(&release).await;
-    }
+    let Some(release) = Release::last() else { return };
+    upgrade_with_programs(&release).await;
 }
 
 async fn upgrade_with_programs(release: &Release) {
@@ -93,7 +91,7 @@ async fn upgrade_with_programs(release: &Release) {
         &members,
         backups.to_str().unwrap(),
     ];
-    let mut schedule = old(&save);
+    let schedule = old(&save);
     let _agent = old(&["agent", &members, services.to_str().unwrap()]);
     let _mirror = old(&["mirror", "run", "east", &members, "--to", &to]);
     publish(&services, "before", &target).await;
@@ -108,36 +106,17 @@ async fn upgrade_with_programs(release: &Release) {
         })
         .await;
     }
-    let finished = cluster.run(&["upgrade", "finish"]).await.exited_with(0);
-    let is_outdated = release.level < FeatureLevel::new(4);
-    assert_eq!(finished.stderr.contains("backup schedule"), is_outdated, "{finished:?}");
+    cluster.run_ok(&["upgrade", "finish"]).await;
     publish(&services, "finished", &target).await;
 
-    if !is_outdated {
-        let last = snapshots(&backups).pop().unwrap();
-        eventually(
-            READY_WITHIN,
-            "only two snapshots of the new level are left",
-            async || {
-                let left = snapshots(&backups);
-                ensure(left.len() == 2 && !left.contains(&last), schedule.log())
-            },
-        )
-        .await;
-        return;
-    }
-    // The schedule of 0.3.0 rejects the new snapshots and stops pruning, but its files are valid.
-    eventually(READY_WITHIN, "snapshots accumulate", async || {
-        ensure(snapshots(&backups).len() > 3, schedule.log())
-    })
-    .await;
-    schedule.kill();
     let last = snapshots(&backups).pop().unwrap();
-    quorate_server::inspect_snapshot(&last).unwrap();
-    let restarted = Process::start(cluster.files(), "restarted", save);
-    eventually(READY_WITHIN, "only two new snapshots are left", async || {
-        let left = snapshots(&backups);
-        ensure(left.len() == 2 && !left.contains(&last), restarted.log())
-    })
+    eventually(
+        READY_WITHIN,
+        "only two snapshots of the new level are left",
+        async || {
+            let left = snapshots(&backups);
+            ensure(left.len() == 2 && !left.contains(&last), schedule.log())
+        },
+    )
     .await;
 }

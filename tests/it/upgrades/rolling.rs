@@ -1,11 +1,10 @@
 //! Rolling upgrades from the binary of each [`Release`] under load, and raising the feature level after them.
 
 use futures::{StreamExt as _, stream};
-use quorate_client::{Error, Reason};
 use quorate_model::FeatureLevel;
 use quorate_tests::{
-    Cluster, Load, Member, Outcome, ProcessEnvironment, READY_WITHIN, Release, SETTLED_WITHIN, id, label, parts,
-    registration, report_figure, seed, service,
+    Cluster, Load, Member, Outcome, ProcessEnvironment, READY_WITHIN, Release, SETTLED_WITHIN, label, report_figure,
+    seed,
 };
 
 /// The number of the learner. The voters have the numbers before it.
@@ -71,21 +70,19 @@ async fn members_are_upgraded_and_downgraded_without_a_lost_write() {
     // With the default seed, the leader comes first. The test of the feature level upgrades it last.
     let orders = permutations(&[1, 2, 3, LEARNER]);
     let chosen = usize::try_from(seed() % orders.len() as u64).expect("there are few orders");
-    for release in Release::all() {
-        upgrade_and_downgrade(&release, &orders[chosen]).await;
-    }
+    let Some(release) = Release::last() else { return };
+    upgrade_and_downgrade(&release, &orders[chosen]).await;
 }
 
 #[tokio::test]
 #[ignore = "long: upgrades"]
 async fn members_are_upgraded_in_any_order_and_downgraded_without_a_lost_write() {
-    for release in Release::all() {
-        let mut orders = permutations(&[1, 2, 3, LEARNER]);
-        // Members 2 and 3 are both followers, so that it makes no difference which of them comes first.
-        orders.retain(|order| order.iter().find(|number| [2, 3].contains(*number)) == Some(&2));
-        let upgrades = stream::iter(&orders).map(|order| upgrade_and_downgrade(&release, order));
-        upgrades.buffer_unordered(CONCURRENT_CLUSTERS).collect::<()>().await;
-    }
+    let Some(release) = Release::last() else { return };
+    let mut orders = permutations(&[1, 2, 3, LEARNER]);
+    // Members 2 and 3 are both followers, so that it makes no difference which of them comes first.
+    orders.retain(|order| order.iter().find(|number| [2, 3].contains(*number)) == Some(&2));
+    let upgrades = stream::iter(&orders).map(|order| upgrade_and_downgrade(&release, order));
+    upgrades.buffer_unordered(CONCURRENT_CLUSTERS).collect::<()>().await;
 }
 
 async fn upgrade_and_downgrade(release: &Release, order: &[u64]) {
@@ -119,7 +116,7 @@ async fn upgrade_and_downgrade(release: &Release, order: &[u64]) {
 
 #[tokio::test]
 async fn last_release_is_upgraded_goes_back_and_is_finished_without_a_refused_or_lost_write() {
-    let Some(release) = Release::three() else { return };
+    let Some(release) = Release::last() else { return };
     let cluster = start(&release).await;
     let load = Load::start(&cluster, 6, seed());
     let new = ProcessEnvironment::default();
@@ -152,49 +149,22 @@ async fn last_release_is_upgraded_goes_back_and_is_finished_without_a_refused_or
 
 #[tokio::test]
 async fn feature_level_is_raised_once_all_members_are_upgraded() {
-    for release in older_levels() {
-        raise_level(&release).await;
-    }
-}
-
-/// The releases that do not support the newest feature level.
-fn older_levels() -> impl Iterator<Item = Release> {
-    Release::all()
-        .into_iter()
-        .filter(|release| release.level < FeatureLevel::NEWEST)
-}
-
-async fn raise_level(release: &Release) {
+    let Some(release) = &Release::last() else { return };
     let cluster = start(release).await;
     for number in [2, 3, LEARNER] {
         restart(cluster.member(number), ProcessEnvironment::default()).await;
     }
     let new = cluster.member(2);
-    // An id with a colon needs level 1.
-    let register = async || {
-        let id = id("10.0.0.1:8080");
-        new.client()
-            .register(&service("web"), &id, registration(parts(8_080)))
-            .await
-    };
-    let as_in_release = |result: Result<_, Error>| {
-        let expected = (release.level == FeatureLevel::ZERO).then_some(Some(Reason::UpgradePending));
-        assert_eq!(result.as_ref().err().map(Error::reason), expected, "{result:?}");
-    };
-    as_in_release(register().await);
     let refused = new.client().finish_upgrade().await.unwrap_err().to_string();
-    let has_names = release.level >= FeatureLevel::MEMBER_NAMES;
-    let name = |id: u64| if has_names { label(id) } else { id.to_string() };
-    let expected = format!("member {} supports only feature level {}", name(1), release.level);
+    let expected = format!("member {} supports only feature level {}", label(1), release.level);
     assert!(refused.contains(&expected), "{refused}");
     assert_eq!(new.client().upgrade_status().await.unwrap().value.level, release.level);
 
     restart(cluster.member(1), ProcessEnvironment::default()).await;
-    as_in_release(register().await);
     cluster.member(LEARNER).kill();
     let refused = new.client().finish_upgrade().await.unwrap_err().to_string();
     assert!(
-        refused.contains(&format!("member {} ", name(LEARNER))) && refused.contains("not report"),
+        refused.contains(&format!("member {} ", label(LEARNER))) && refused.contains("not report"),
         "{refused}"
     );
     cluster.member(LEARNER).start();
@@ -205,7 +175,6 @@ async fn raise_level(release: &Release) {
         finished.changed && finished.level == FeatureLevel::NEWEST,
         "{finished:?}"
     );
-    register().await.unwrap();
     let again = new.client().finish_upgrade().await.unwrap().value;
     assert!(!again.changed, "{again:?}");
 
@@ -229,12 +198,11 @@ async fn raise_level(release: &Release) {
 
 #[tokio::test]
 async fn node_of_a_release_cannot_join_at_a_newer_feature_level() {
-    for release in older_levels() {
-        let mut cluster = Cluster::start(1).await;
-        let join = format!("--join={}", cluster.addresses(1).peer);
-        let addresses = cluster.addresses(2);
-        let member = cluster.add_with(release.environment(), addresses, &[join]);
-        assert_eq!(member.wait_for_exit().await, Some(1));
-        assert!(member.log().contains("install a newer version"), "{}", member.log());
-    }
+    let Some(release) = Release::last() else { return };
+    let mut cluster = Cluster::start(1).await;
+    let join = format!("--join={}", cluster.addresses(1).peer);
+    let addresses = cluster.addresses(2);
+    let member = cluster.add_with(release.environment(), addresses, &[join]);
+    assert_eq!(member.wait_for_exit().await, Some(1));
+    assert!(member.log().contains("install a newer version"), "{}", member.log());
 }

@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand};
-use quorate_model::{AnyRule, Role, RoleName, RuleKind, TokenDescription, TokenId};
+use quorate_model::{AnyRule, Role, RoleName, TokenDescription, TokenId};
 
 use super::duration;
 use crate::failure::Failure;
@@ -134,12 +134,6 @@ pub(crate) struct RoleSetArgs {
     /// Set the role even if that removes the last way to administer the cluster.
     #[arg(long)]
     pub(crate) force: bool,
-    /// Fail if a rule for keys is given. Version 0.3.0 needs this flag to remove the last one.
-    #[arg(long)]
-    no_key_rules: bool,
-    /// Fail if a rule for mirrors is given. Version 0.3.0 needs this flag to remove the last one.
-    #[arg(long)]
-    no_mirror_rules: bool,
 }
 
 /// See [`RoleVerb::Delete`].
@@ -208,27 +202,9 @@ impl TokenRevokeArgs {
 // === impl RoleSetArgs ===
 
 impl RoleSetArgs {
-    /// The role. It sets rules for keys and for mirrors only if the command has some, or removes them.
+    /// The role.
     pub(crate) fn role(&self) -> Result<Role, Failure> {
-        let mut role = Role::new(self.name.clone(), self.rules.clone());
-        for (kind, is_removed, contradiction) in [
-            (
-                RuleKind::Keys,
-                self.no_key_rules,
-                "--no-key-rules contradicts a rule for keys",
-            ),
-            (
-                RuleKind::Mirror,
-                self.no_mirror_rules,
-                "--no-mirror-rules contradicts a rule for mirrors",
-            ),
-        ] {
-            if is_removed && kind.select(&self.rules).next().is_some() {
-                return Err(Failure::Usage(contradiction.to_owned()));
-            } else if is_removed {
-                role = role.and_then(|role| role.with_rules(kind, Vec::new()));
-            }
-        }
+        let role = Role::new(self.name.clone(), self.rules.clone());
         role.map_err(|problem| Failure::Usage(problem.to_string()))
     }
 }

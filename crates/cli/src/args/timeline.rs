@@ -71,7 +71,7 @@ impl EventsArgs {
         Ok(query)
     }
 
-    /// The service, if there is no flag: the only form of the command in release 0.3.0.
+    /// The service, if there is no flag.
     pub(crate) fn plain_service(&self) -> Option<&ServiceName> {
         let has_flag = self.since.is_some()
             || self.until.is_some()

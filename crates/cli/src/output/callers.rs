@@ -171,15 +171,7 @@ fn period(callers: &Callers) -> String {
         .members
         .iter()
         .filter(|member| member.observation.time().is_none());
-    let problems = missing.map(|member| {
-        let is_old = member.observation == Observation::Unsupported;
-        let problem = if is_old {
-            "is too old to record callers"
-        } else {
-            "did not respond"
-        };
-        format!("member {} {problem}", label(member))
-    });
+    let problems = missing.map(|member| format!("member {} did not respond", label(member)));
     let problems: Vec<_> = problems.collect();
     format!("the time of observation is unknown: {}", problems.join(", "))
 }
@@ -244,7 +236,6 @@ impl From<&MemberObservation> for ObservationView {
     fn from(member: &MemberObservation) -> Self {
         let (state, since_ms, dropped) = match member.observation {
             Observation::Since { since_ms, dropped, .. } => ("observing", Some(since_ms), dropped),
-            Observation::Unsupported => ("unsupported", None, false),
             Observation::Silent | _ => ("silent", None, false),
         };
         Self {
@@ -325,7 +316,7 @@ mod tests {
             summary(&[since(60, true), since(300, false)]),
             "no lookups since 2025-10-09T08:52:20Z (60 s), when member 1 dropped records"
         );
-        let incomplete = observed_by(&[since(60, false), Observation::Silent, Observation::Unsupported]);
+        let incomplete = observed_by(&[since(60, false), Observation::Silent, Observation::Silent]);
         check("callers-incomplete", &view(incomplete, Some("payments")));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use quorate_client::{ClusterResponse, MemberDetails, Role, Status, StatusReport, ZoneSurvival};
+use quorate_client::{ClusterResponse, Role, Status};
 use quorate_model::{LogIndex, MemberAddress, MemberId};
 use serde::Serialize;
 
@@ -22,10 +22,6 @@ pub(crate) struct MemberStatuses {
     pub(crate) responses: Vec<ClusterResponse<Status>>,
     /// The verdict and the problems in each response.
     pub(super) diagnoses: BTreeMap<MemberId, Diagnosis>,
-    /// The details of the members in each response.
-    pub(super) details: BTreeMap<MemberId, BTreeMap<MemberId, MemberDetails>>,
-    /// The zones in each response.
-    pub(super) zones: BTreeMap<MemberId, Vec<ZoneSurvival>>,
     /// The error at each address without a response.
     pub(crate) errors: Vec<(MemberAddress, String)>,
 }
@@ -96,13 +92,11 @@ const COLUMNS: &[Column<MemberStatusView>] = &[
 
 impl MemberStatuses {
     /// Adds the response of a member, unless it has responded before.
-    pub(crate) fn add(&mut self, ClusterResponse { header, value: report }: ClusterResponse<StatusReport>) {
-        if !self.has_responded(header.member_id) {
-            self.diagnoses.insert(header.member_id, (&report).into());
-            self.details.insert(header.member_id, report.details);
-            self.zones.insert(header.member_id, report.zones);
-            let value = report.status;
-            self.responses.push(ClusterResponse { header, value });
+    pub(crate) fn add(&mut self, response: ClusterResponse<Status>) {
+        if !self.has_responded(response.header.member_id) {
+            self.diagnoses
+                .insert(response.header.member_id, (&response.value).into());
+            self.responses.push(response);
         }
     }
 
@@ -116,15 +110,14 @@ impl MemberStatuses {
         self.diagnoses.get(&id).cloned().unwrap_or_default()
     }
 
-    /// The details of the member `id`, according to `response`.
-    pub(super) fn details_in(&self, response: &ClusterResponse<Status>, id: MemberId) -> MemberDetailsView {
-        let details = self.details.get(&response.header.member_id);
-        MemberDetailsView::new(details.and_then(|details| details.get(&id)))
-    }
-
     pub(super) fn has_responded(&self, id: MemberId) -> bool {
         self.diagnoses.contains_key(&id)
     }
+}
+
+/// The details of the member `id`, according to `response`.
+pub(super) fn details_in(response: &ClusterResponse<Status>, id: MemberId) -> MemberDetailsView {
+    MemberDetailsView::new(response.value.details.get(&id))
 }
 
 // === impl ClusterStatusView ===
@@ -154,7 +147,7 @@ impl ClusterStatusView {
                     peer_address: member.peer_address.to_string(),
                     matched_index: member.matched_index.map(LogIndex::get),
                     voter: member.voter,
-                    details: newest.map_or_default(|it| all.details_in(it, member.id)),
+                    details: newest.map_or_default(|it| details_in(it, member.id)),
                     role: response.map_or("", |response| response.value.role.as_str()),
                     ready: response.map(|response| response.value.ready),
                     revision,

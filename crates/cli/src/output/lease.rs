@@ -1,6 +1,6 @@
 //! Leases and their instances.
 
-use quorate_client::{ClusterResponse, LeaseReport, LeaseState, SessionsEnded};
+use quorate_client::{ClusterResponse, LeaseState, SessionsEnded};
 use quorate_model::{Generation, InstanceId, LeaseId, LeaseKind, NamespaceName, Owner, ServiceName};
 use serde::Serialize;
 
@@ -226,8 +226,8 @@ impl LeaseStateView {
     }
 }
 
-impl From<&ClusterResponse<LeaseReport>> for LeaseView {
-    fn from(response: &ClusterResponse<LeaseReport>) -> Self {
+impl From<&ClusterResponse<LeaseState>> for LeaseView {
+    fn from(response: &ClusterResponse<LeaseState>) -> Self {
         Self {
             header: (&response.header).into(),
             lease: (&response.value).into(),
@@ -235,24 +235,11 @@ impl From<&ClusterResponse<LeaseReport>> for LeaseView {
     }
 }
 
-impl From<&ClusterResponse<Vec<LeaseReport>>> for LeasesView {
-    fn from(response: &ClusterResponse<Vec<LeaseReport>>) -> Self {
+impl From<&ClusterResponse<Vec<LeaseState>>> for LeasesView {
+    fn from(response: &ClusterResponse<Vec<LeaseState>>) -> Self {
         Self {
             header: (&response.header).into(),
             leases: response.value.iter().map(LeaseStateView::from).collect(),
-        }
-    }
-}
-
-impl From<&LeaseReport> for LeaseStateView {
-    fn from(report: &LeaseReport) -> Self {
-        Self {
-            strict: report.strict,
-            locks: report.locks,
-            never_lapses: report.never_lapses,
-            unguarded: report.unguarded,
-            token_id: report.token.as_ref().map_or_default(ToString::to_string),
-            ..(&report.state).into()
         }
     }
 }
@@ -275,11 +262,11 @@ impl From<&LeaseState> for LeaseStateView {
             renewed_ago_ms: state.renewed_ago.map(milliseconds),
             remaining_ms: state.remaining.map(milliseconds),
             own: lease.kind == LeaseKind::Own,
-            strict: false,
-            locks: 0,
-            never_lapses: false,
-            unguarded: false,
-            token_id: String::new(),
+            strict: state.strict,
+            locks: state.locks,
+            never_lapses: state.never_lapses,
+            unguarded: state.unguarded,
+            token_id: state.token.as_ref().map_or_default(ToString::to_string),
         }
     }
 }
@@ -315,6 +302,11 @@ mod tests {
             instances: (1..=4).map(instance).collect(),
             renewed_ago: Some(Duration::from_millis(1_200)),
             remaining: Some(Duration::from_millis(13_800)),
+            strict: false,
+            locks: 0,
+            never_lapses: false,
+            unguarded: false,
+            token: None,
         }
     }
 

@@ -427,6 +427,8 @@ mod tests {
             ],
             last_log_index: LogIndex::new(43),
             changing: true,
+            names: quorate_model::MemberNames::default(),
+            details: BTreeMap::new(),
         };
         let view = MembersView::from(&response(list));
         check("member-list", &view);
@@ -451,11 +453,17 @@ mod tests {
         let id = 4.try_into().unwrap();
         check(
             "member-add",
-            &MemberAddedView::from(&response(MemberAdded { member_id: id })),
+            &MemberAddedView::from(&response(MemberAdded {
+                member_id: id,
+                warnings: Vec::new(),
+            })),
         );
         check(
             "member-remove",
-            &MemberRemovedView::from(&response(MemberRemoved { existed: true })),
+            &MemberRemovedView::from(&response(MemberRemoved {
+                existed: true,
+                warnings: Vec::new(),
+            })),
         );
         check("member-done", &MemberChangedView::from(&response(())));
         check(

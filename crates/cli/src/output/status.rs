@@ -5,6 +5,7 @@ use std::time::Duration;
 use quorate_client::{ClusterResponse, LeaseStatus, ProcessStatus, Status};
 use serde::Serialize;
 
+use super::cluster::details_in;
 use super::{
     cluster::{ClusterStatusView, MemberStatuses},
     format::{count_text, duration_text, milliseconds},
@@ -115,7 +116,7 @@ impl StatusView {
             members: members
                 .map(|member| {
                     let mut view = MemberView::new(member, header.leader_id);
-                    view.details = all.details_in(response, member.id);
+                    view.details = details_in(response, member.id);
                     view
                 })
                 .collect(),

@@ -470,6 +470,13 @@ fn follower_status() -> ClusterResponse<Status> {
         }),
         silent_members: Vec::new(),
         security: Some(security()),
+        names: quorate_model::MemberNames::default(),
+        details: std::collections::BTreeMap::new(),
+        has_details: true,
+        verdict: Verdict::Unknown,
+        problems: Vec::new(),
+        zones: Vec::new(),
+        backup_age: None,
     };
     response(status)
 }

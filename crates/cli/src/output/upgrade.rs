@@ -1,6 +1,6 @@
 //! Upgrades of the cluster.
 
-use quorate_client::{ClusterResponse, MemberVersion, UpgradeReport, UpgradeStatus};
+use quorate_client::{ClusterResponse, MemberVersion, UpgradeFinished, UpgradeStatus};
 use quorate_model::FeatureLevel;
 use semver::Version;
 use serde::Serialize;
@@ -50,7 +50,7 @@ const COLUMNS: &[Column<MemberVersionView>] = &[
     Column::new("MEMBER", |member| member.member_id.to_string()),
     Column::new("NAME", |member| or_dash(&member.name)),
     Column::wide("PEER ADDRESS", |member| member.peer_address.clone()),
-    Column::new("VERSION", MemberVersionView::version_text),
+    Column::new("VERSION", |member| or_dash(&member.version)),
     Column::new("SUPPORTED LEVEL", |member| {
         value_or_dash(member.supported_feature_level)
     }),
@@ -83,12 +83,12 @@ impl From<&MemberVersion> for MemberVersionView {
     }
 }
 
-impl From<&ClusterResponse<UpgradeReport>> for UpgradeFinishedView {
-    fn from(response: &ClusterResponse<UpgradeReport>) -> Self {
+impl From<&ClusterResponse<UpgradeFinished>> for UpgradeFinishedView {
+    fn from(response: &ClusterResponse<UpgradeFinished>) -> Self {
         Self {
             header: (&response.header).into(),
-            feature_level: response.value.finished.level.get(),
-            changed: response.value.finished.changed,
+            feature_level: response.value.level.get(),
+            changed: response.value.changed,
             backup_token_ids: response.value.backup_tokens.iter().map(ToString::to_string).collect(),
         }
     }
@@ -143,17 +143,8 @@ impl UpgradeStatusView {
                 format!("wait until member {silent} responds before you restart another one")
             }
             (Some(next), None) => {
-                // A leader of the first release stops before it has responded to all writes that others forwarded.
-                let must_transfer = is_leader(next) && next.is_first_release() && self.members.len() > 1;
-                let before = if must_transfer {
-                    "run `quorate transfer-leader`, then "
-                } else {
-                    ""
-                };
                 let (next, left) = (next.label(), outdated.len() - 1);
-                format!(
-                    "next: {before}install version {newest} on member {next}, and restart it; {left} more after that"
-                )
+                format!("next: install version {newest} on member {next}, and restart it; {left} more after that")
             }
             (None, None) if self.feature_level >= target => "the upgrade is finished".to_owned(),
             (None, Some(silent)) if self.feature_level >= target => {
@@ -172,7 +163,7 @@ impl UpgradeStatusView {
 // === impl MemberVersionView ===
 
 impl MemberVersionView {
-    /// Identifies the host of the member, which has no name until the upgrade to level 3 is finished.
+    /// Identifies the host of the member.
     fn label(&self) -> String {
         let name = if self.name.is_empty() {
             &self.peer_address
@@ -180,19 +171,6 @@ impl MemberVersionView {
             &self.name
         };
         format!("{} ({name})", self.member_id)
-    }
-
-    /// Whether this is the first release, which does not report its version.
-    fn is_first_release(&self) -> bool {
-        self.version.is_empty() && self.supported_feature_level == Some(0)
-    }
-
-    fn version_text(&self) -> String {
-        or_dash(if self.is_first_release() {
-            "first release"
-        } else {
-            &self.version
-        })
     }
 }
 

@@ -1,9 +1,10 @@
 //! The verdict and the problems in `status`. The members compute them, and this module combines their responses.
 
-use quorate_client::{ClusterResponse, Role, Status, StatusReport, Verdict};
+use quorate_client::{ClusterResponse, Role, Status, Verdict};
 use quorate_model::MemberId;
 use serde::Serialize;
 
+use super::cluster::details_in;
 use super::{
     cluster::MemberStatuses,
     format::count_text,
@@ -73,8 +74,8 @@ impl Diagnosis {
     }
 }
 
-impl From<&StatusReport> for Diagnosis {
-    fn from(report: &StatusReport) -> Self {
+impl From<&Status> for Diagnosis {
+    fn from(report: &Status) -> Self {
         let problems = report.problems.iter().map(|problem| ProblemView {
             kind: problem.kind.clone(),
             member_id: problem.member.map_or(0, MemberId::get),
@@ -102,7 +103,7 @@ impl VerdictView {
             problems.extend(own.filter(|own| !listed.contains(&own.kind)).cloned());
         }
         let doubtful = doubtful_zones(best, &problems, all);
-        let zones = all.zones.get(&best.header.member_id).into_iter().flatten();
+        let zones = best.value.zones.iter();
         let zones = zones.map(|it| ZoneView {
             zone: it.zone.to_string(),
             voters: it.voters,
@@ -174,7 +175,7 @@ fn doubtful_zones(best: &ClusterResponse<Status>, problems: &[ProblemView], all:
     };
     let members = best.value.members.iter();
     let doubtful = members.filter(|it| it.voter && !all.has_responded(it.id) && !is_down(it.id));
-    doubtful.map(|member| all.details_in(best, member.id).zone).collect()
+    doubtful.map(|member| details_in(best, member.id).zone).collect()
 }
 
 /// The number of problems, and the tolerance if they concern only spares, as after the replacement of a voter.
@@ -183,7 +184,7 @@ fn problem_summary(best: &ClusterResponse<Status>, problems: &[ProblemView], all
     let members = &best.value.members;
     let is_of_spare = |problem: &ProblemView| {
         let member = members.iter().find(|it| it.id.get() == problem.member_id);
-        member.is_some_and(|it| !it.voter && all.details_in(best, it.id).spare)
+        member.is_some_and(|it| !it.voter && details_in(best, it.id).spare)
     };
     if problems.iter().all(is_of_spare) && members.iter().all(|it| !it.voter || all.has_responded(it.id)) {
         return format!("{count}, only of spares; {}", tolerance(&best.value));

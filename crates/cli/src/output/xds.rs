@@ -22,8 +22,6 @@ pub(crate) struct XdsClientsView {
     clients: Vec<ClientView>,
     /// The members that did not respond.
     missing_members: Vec<u64>,
-    /// The members of an older release.
-    members_without_xds: Vec<u64>,
 }
 
 /// An xDS stream.
@@ -71,23 +69,16 @@ const COLUMNS: &[Column<ClientView>] = &[
 // === impl XdsClientsView ===
 
 impl XdsClientsView {
-    /// `responses` has no list for a member of an older release.
-    pub(crate) fn new(
-        header: &Header,
-        responses: &BTreeMap<MemberId, Option<Vec<XdsClient>>>,
-        missing: &[MemberId],
-    ) -> Self {
+    pub(crate) fn new(header: &Header, responses: &BTreeMap<MemberId, Vec<XdsClient>>, missing: &[MemberId]) -> Self {
         let clients = responses
             .iter()
-            .flat_map(|(member, list)| list.iter().flatten().map(|client| ClientView::new(*member, client)));
+            .flat_map(|(member, list)| list.iter().map(|client| ClientView::new(*member, client)));
         let mut clients: Vec<_> = clients.collect();
         clients.sort_by(|one, other| one.node_id.cmp(&other.node_id));
-        let without_xds = responses.iter().filter(|(_, list)| list.is_none());
         Self {
             header: header.into(),
             clients,
             missing_members: missing.iter().map(|member| member.get()).collect(),
-            members_without_xds: without_xds.map(|(member, _)| member.get()).collect(),
         }
     }
 }
@@ -190,7 +181,7 @@ mod tests {
         (grpc.rejecting, grpc.last_rejection) = (true, Some(rejection));
         grpc.problem = Some("a name is invalid".to_owned());
         let member = |id: u64| MemberId::try_from(id).unwrap();
-        let responses = [(1, Some(vec![envoy])), (2, Some(vec![grpc])), (3, None)].map(|(id, list)| (member(id), list));
+        let responses = [(1, vec![envoy]), (2, vec![grpc])].map(|(id, list)| (member(id), list));
         let view = XdsClientsView::new(&response(()).header, &responses.into(), &[member(4)]);
         check("xds-clients", &view);
     }

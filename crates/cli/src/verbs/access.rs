@@ -8,7 +8,7 @@ use std::path::Path;
 
 use quorate_client::{ClusterResponse, SetEnforcement, model::Role};
 
-use super::{Context, all_members::member_list, change::require_atomic_level};
+use super::{Context, all_members::member_list};
 use crate::{
     args::{
         AccessArgs, AccessCheckArgs, AccessVerb, OutputFormat, RoleArgs, RoleVerb, TokenArgs, TokenCreateArgs,
@@ -72,13 +72,9 @@ async fn store_token(context: &Context, args: &TokenCreateArgs, file: &Path) -> 
 async fn revoke_token(context: &Context, args: &TokenRevokeArgs) -> Result<(), Failure> {
     let id = args.id()?;
     let client = context.forced(args.force).client;
-    let revoking = client.revoke_token_with_report(id);
+    let revoking = client.revoke_token(id);
     let response = context.send(revoking).await?;
     let sessions = response.value.sessions;
-    let response = ClusterResponse {
-        header: response.header,
-        value: response.value.revoked,
-    };
     context.print(&TokenRevokedView::from(&response).with_sessions(sessions))?;
     if sessions > 0 {
         output::print_message(format!(
@@ -106,9 +102,6 @@ pub(super) async fn role(context: &Context, args: &RoleArgs) -> Result<(), Failu
     match &args.verb {
         RoleVerb::Set(args) => {
             let role = Role::from(args.role()?);
-            if role.sets_key_rules() || role.sets_mirror_rules() {
-                require_atomic_level(context).await?;
-            }
             let client = context.forced(args.force).client;
             let replacing = Box::pin(client.replace_role(role));
             let ClusterResponse { header, value } = context.send(replacing).await?;

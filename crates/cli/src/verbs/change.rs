@@ -1,11 +1,8 @@
 //! Commands that change instances.
 
-use quorate_client::{
-    Client, ClusterResponse, Error, InstanceUpdated, Propagation, Reason, Registration, RegistrationState,
-};
+use quorate_client::{Client, ClusterResponse, Error, InstanceUpdated, Propagation, Registration, RegistrationState};
 use quorate_model::{
-    Availability, DrainTime, FeatureLevel, HostChange, InstanceId, OverrideKind, ResolvedInstance, ServiceName,
-    traffic::Impairment,
+    Availability, DrainTime, HostChange, InstanceId, OverrideKind, ResolvedInstance, ServiceName, traffic::Impairment,
 };
 
 use super::{Context, host};
@@ -18,13 +15,10 @@ use crate::{
 
 pub(super) async fn register(context: &Context, args: &RegisterArgs) -> Result<(), Failure> {
     let registration = args.registration()?;
-    if registration.spec.checks().has_options() {
-        require_atomic_level(context).await?;
-    }
     if args.keep_alive {
         return keep_registered(context, args).await;
     }
-    let client = with_condition(context, context.client.clone(), &args.condition).await?;
+    let client = with_condition(context.client.clone(), &args.condition);
     let InstanceArgs { service, id } = &args.instance;
     let response = context.send(client.register(service, id, registration)).await?;
     context.print(&RegisteredView::from(&response))?;
@@ -34,44 +28,23 @@ pub(super) async fn register(context: &Context, args: &RegisterArgs) -> Result<(
 
 pub(super) async fn report(context: &Context, args: &ReportArgs) -> Result<(), Failure> {
     let InstanceArgs { service, id } = &args.instance;
-    let client = with_condition(context, context.client.clone(), &args.condition).await?;
+    let client = with_condition(context.client.clone(), &args.condition);
     let request = client.report_check(service, id, None, &args.check, args.result());
     context.print(&ReportedView::from(&context.send(request).await?))
 }
 
 pub(super) async fn batch(context: &Context, args: &BatchArgs) -> Result<(), Failure> {
     let writes = args.writes()?;
-    require_atomic_level(context).await?;
     let response = context.send(context.client.write_atomic(writes)).await?;
     context.print(&BatchView::from(&response))
 }
 
 /// Returns `client` with the condition of the command, if it has one.
-async fn with_condition(context: &Context, client: Client, args: &ConditionArgs) -> Result<Client, Failure> {
-    let Some(condition) = args.precondition() else {
-        return Ok(client);
-    };
-    require_atomic_level(context).await?;
-    Ok(client.with_precondition(condition))
-}
-
-/// Fails if the cluster may have members that ignore conditions, atomicity, options of checks, rules for keys and
-/// mirrors, minimums and overrides of versions. A caller that may not read the level cannot check this.
-pub(super) async fn require_atomic_level(context: &Context) -> Result<(), Failure> {
-    let is_supported = match context.client.upgrade_status().await {
-        Ok(status) => status.value.level >= FeatureLevel::ATOMIC,
-        Err(error) if error.reason() == Some(Reason::PermissionDenied) => true,
-        Err(error) if error.reason() == Some(Reason::Unimplemented) => false,
-        Err(error) => return Err(Failure::from_request_error(&error, &context.endpoints)),
-    };
-    if is_supported {
-        return Ok(());
+fn with_condition(client: Client, args: &ConditionArgs) -> Client {
+    match args.precondition() {
+        Some(condition) => client.with_precondition(condition),
+        None => client,
     }
-    Err(Failure::Failed(format!(
-        "the request needs feature level {}: upgrade all members, and run `quorate upgrade finish` ({})",
-        FeatureLevel::ATOMIC,
-        Reason::UpgradePending
-    )))
 }
 
 /// Keeps an instance registered until the process receives a signal to stop, then deregisters it.
@@ -150,7 +123,7 @@ async fn report_until_lost(registration: &Registration) -> Failure {
 
 pub(super) async fn deregister(context: &Context, args: &DeregisterArgs) -> Result<(), Failure> {
     let InstanceArgs { service, id } = &args.instance;
-    let client = with_condition(context, context.client_with_propagation(&args.wait), &args.condition).await?;
+    let client = with_condition(context.client_with_propagation(&args.wait), &args.condition);
     let response = context
         .send_change(
             (Some(service), &args.wait),
@@ -187,7 +160,7 @@ pub(super) async fn set_availability(
     let context = &context.forced(force);
     let instance = args.target.instance();
     let instance = instance.ok_or_else(|| Failure::Usage("give a service and --id, or --address".to_owned()))?;
-    let client = with_condition(context, context.client_with_propagation(&args.wait), &args.condition).await?;
+    let client = with_condition(context.client_with_propagation(&args.wait), &args.condition);
     let request = write_availability(&client, &instance.service, &instance.id, availability, drain);
     let response = context
         .send_change((Some(&instance.service), &args.wait), request)

@@ -22,14 +22,14 @@ async fn list(context: &Context, args: &LeaseListArgs) -> Result<(), Failure> {
         let id = token_id("--token-id", id)?;
         context.send(client.list_leases_of_token(id, args.lapsed)).await?
     } else {
-        context.send(client.list_lease_reports(args.lapsed)).await?
+        context.send(client.list_leases(args.lapsed)).await?
     };
     context.print(&LeasesView::from(&response))
 }
 
 async fn show(context: &Context, args: &LeaseShowArgs) -> Result<(), Failure> {
     let client = context.client.with_consistency(args.read.consistency);
-    let response = context.send(client.lease_report(args.id)).await?;
+    let response = context.send(client.get_lease(args.id)).await?;
     context.print(&LeaseView::from(&response))
 }
 

@@ -5,7 +5,7 @@ pub(super) mod keep;
 
 use std::{future::Future, time::Duration};
 
-use quorate_client::{ChangeReport, ClusterResponse, Error, Member, Reason, TargetRole};
+use quorate_client::{ClusterResponse, Error, Member, MemberChanged, TargetRole};
 use quorate_model::{LogIndex, MemberId, MemberName, MemberNames, MemberRef};
 use tokio::time::{Instant, sleep};
 
@@ -74,7 +74,7 @@ async fn find(context: &Context, member: &MemberRef) -> Result<MemberId, Failure
         MemberRef::Id(id) => return Ok(*id),
         MemberRef::Name(name) => name,
     };
-    find_name(&context.status_report().await?.value.names, name)
+    find_name(&context.status().await?.value.names, name)
 }
 
 fn find_name(names: &MemberNames, name: &MemberName) -> Result<MemberId, Failure> {
@@ -88,29 +88,24 @@ fn find_name(names: &MemberNames, name: &MemberName) -> Result<MemberId, Failure
     })
 }
 
-/// Prints the warnings of a change, and returns its result.
-fn print_warnings<T>(response: ClusterResponse<ChangeReport<T>>) -> ClusterResponse<T> {
-    for warning in &response.value.warnings {
+fn print_warnings(warnings: &[String]) {
+    for warning in warnings {
         crate::output::print_message(format_args!("warning: {warning}"));
-    }
-    ClusterResponse {
-        header: response.header,
-        value: response.value.result,
     }
 }
 
 async fn list(context: &Context) -> Result<(), Failure> {
-    let ClusterResponse { header, value: report } = context.send(context.client.member_report()).await?;
+    let response = context.send(context.client.list_members()).await?;
     context.load_names().await;
-    let value = report.list;
-    context.print(&MembersView::from(&ClusterResponse { header, value }).with_details(&report.details))
+    context.print(&MembersView::from(&response).with_details(&response.value.details))
 }
 
 async fn add(context: &Context, args: &AddArgs) -> Result<(), Failure> {
     let adding = context
         .client
-        .add_member_report(&args.peer_address, &args.client_address, args.target_role());
-    let response = print_warnings(context.send(adding).await?);
+        .add_member(&args.peer_address, &args.client_address, args.target_role());
+    let response = context.send(adding).await?;
+    print_warnings(&response.value.warnings);
     // Printed before waiting: the id is needed even if the node does not join in time.
     context.print(&MemberAddedView::from(&response))?;
     match args.wait.timeout() {
@@ -126,7 +121,8 @@ async fn remove(context: &Context, args: &MemberRefArgs) -> Result<(), Failure> 
         let member = list.value.members.iter().find(|member| member.id == id);
         member.is_some_and(|it| (it.voter || it.last_heard_ms.is_some()) && keep::silence(list, it) > SILENCE_MAX)
     });
-    let response = print_warnings(context.send(context.client.remove_member_report(id)).await?);
+    let response = context.send(context.client.remove_member(id)).await?;
+    print_warnings(&response.value.warnings);
     if is_silent {
         crate::output::print_message(format_args!(
             "warning: member {id} does not respond, and may not learn of its removal: stop its process, or it keeps \
@@ -151,7 +147,7 @@ async fn replace(context: &Context, args: &ReplaceArgs) -> Result<(), Failure> {
     if let Some(time) = args.wait.timeout() {
         wait(context, new, AwaitedState::CaughtUp, time).await?;
     }
-    print_change(context, context.client.replace_member_report(old, new)).await
+    print_change(context, context.client.replace_member(old, new)).await
 }
 
 async fn update(context: &Context, args: &UpdateArgs) -> Result<(), Failure> {
@@ -172,28 +168,25 @@ async fn promote(context: &Context, args: &PromoteArgs) -> Result<(), Failure> {
     if let Some(time) = args.wait.timeout() {
         wait(context, id, AwaitedState::CaughtUp, time).await?;
     }
-    print_change(context, context.client.promote_member_report(id)).await
+    print_change(context, context.client.promote_member(id)).await
 }
 
 async fn demote(context: &Context, args: &DemoteArgs) -> Result<(), Failure> {
     let id = find(context, &args.id).await?;
     if !args.spare {
-        return print_change(context, context.client.demote_member_report(id)).await;
+        return print_change(context, context.client.demote_member(id)).await;
     }
-    match context.client.make_spare(id).await {
-        Err(error) if error.reason() == Some(Reason::Unimplemented) => Err(Failure::Failed(
-            "a spare needs feature level 4: upgrade all members and run `quorate upgrade finish` first".to_owned(),
-        )),
-        result => print_change(context, std::future::ready(result)).await,
-    }
+    print_change(context, context.client.make_spare(id)).await
 }
 
 async fn print_change(
     context: &Context,
-    request: impl Future<Output = Result<ClusterResponse<ChangeReport<()>>, Error>>,
+    request: impl Future<Output = Result<ClusterResponse<MemberChanged>, Error>>,
 ) -> Result<(), Failure> {
-    let response = print_warnings(context.send(request).await?);
-    context.print(&MemberChangedView::from(&response))
+    let response = context.send(request).await?;
+    print_warnings(&response.value.warnings);
+    let header = response.header;
+    context.print(&MemberChangedView::from(&ClusterResponse { header, value: () }))
 }
 
 pub(super) async fn transfer_leader(context: &Context, args: &TransferLeaderArgs) -> Result<(), Failure> {
@@ -211,11 +204,11 @@ async fn wait(context: &Context, id: MemberId, awaited: AwaitedState, time: Dura
     context.load_names().await;
     let (mut progress, label) = (ProgressLine::start(), member_label(id.get()));
     loop {
-        let missing = match context.client.member_report().await {
+        let missing = match context.client.list_members().await {
             Ok(response) => {
                 let catch_up = response.value.details.get(&id).and_then(|details| details.catch_up);
                 let behind = catch_up.map(|it| format!("member {label} is catching up: {}", CatchUpView::from(it)));
-                let list = response.value.list;
+                let list = response.value;
                 let member = list.members.iter().find(|member| member.id == id);
                 member.map_or_else(
                     || Some(format!("member {label} is not in the cluster")),

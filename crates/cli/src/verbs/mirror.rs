@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, io, time::Duration};
 
-use quorate_client::{Builder, Client, Reason, TlsOptions};
+use quorate_client::{Builder, Client, TlsOptions};
 use quorate_mirror::{ConsulOptions, ErrorKind, NAMESPACES_MAX, Options, Registry, Side};
 use quorate_model::{NamespaceName, Origin};
 
@@ -25,13 +25,7 @@ pub(super) async fn run(context: &Context, args: &MirrorArgs) -> Result<(), Fail
 }
 
 async fn list(context: &Context) -> Result<(), Failure> {
-    let response = match context.client.origins().await {
-        Err(error) if error.reason() == Some(Reason::Unimplemented) => {
-            let message = "the member that responded runs a release without mirrors: upgrade the cluster";
-            return Err(Failure::Failed(message.to_owned()));
-        }
-        response => context.send(async { response }).await?,
-    };
+    let response = context.send(context.client.origins()).await?;
     context.print(&OriginsView::from(&response))
 }
 

@@ -4,11 +4,7 @@ use futures::future::join_all;
 use quorate_client::{Client, ClusterResponse, OverrideCleared, OverrideSet};
 use quorate_model::{AnyOverrideTarget, Consistency};
 
-use super::{
-    Context,
-    change::{require_atomic_level, require_propagated},
-    governance,
-};
+use super::{Context, change::require_propagated, governance};
 use crate::{
     args::{
         AnyOverride, OverrideArgs, OverrideClearArgs, OverrideListArgs, OverrideSetArgs, OverrideVerb, ServiceArgs,
@@ -90,7 +86,6 @@ async fn write_override(
                 .await
         }
         AnyOverride::Version(spec) => {
-            require_atomic_level(context).await?;
             context
                 .send_change(change, client.set_version_override(spec, expires_after))
                 .await
@@ -127,17 +122,14 @@ async fn clear_override(
     let change = (args.service.as_ref(), &args.wait);
     match args.target(&context.namespace)? {
         AnyOverrideTarget::InstanceOrZone(target) => context.send_change(change, client.clear_override(target)).await,
-        AnyOverrideTarget::Version(target) => {
-            require_atomic_level(context).await?;
-            context.send_change(change, client.clear_version_override(target)).await
-        }
+        AnyOverrideTarget::Version(target) => context.send_change(change, client.clear_version_override(target)).await,
     }
 }
 
 async fn list(context: &Context, args: &OverrideListArgs) -> Result<(), Failure> {
     let read = async |context: &Context| {
         let client = context.client.with_consistency(args.read.consistency);
-        context.send(client.list_all_overrides(args.service.as_ref())).await
+        context.send(client.list_overrides(args.service.as_ref())).await
     };
     let mut response = read(context).await?;
     for other in namespaces(context, args.all_namespaces).await? {
@@ -159,9 +151,6 @@ pub(super) async fn service(context: &Context, args: &ServiceArgs) -> Result<(),
 }
 
 async fn set_settings(context: &Context, args: &ServiceSetArgs) -> Result<(), Failure> {
-    if args.min_available.is_some() {
-        require_atomic_level(context).await?;
-    }
     let setting = context
         .client
         .configure_service(&args.service, args.patch(), args.min_available, args.reset);

@@ -97,15 +97,11 @@ pub(super) async fn services(context: &Context, args: &ServicesArgs) -> Result<(
 }
 
 pub(super) async fn status(context: &Context, args: &StatusArgs) -> Result<(), Failure> {
-    let (ClusterResponse { header, value: report }, members) = member_statuses::all_statuses(context).await?;
-    let (id, is_ready) = (member_label(header.member_id.get()), report.status.ready);
-    let response = ClusterResponse {
-        header,
-        value: report.status,
-    };
-    let view = StatusView::new(&response, report.has_details, &members);
-    context.print(&view.with_backup_age(report.backup_age))?;
-    if is_ready || !args.ready {
+    let (response, members) = member_statuses::all_statuses(context).await?;
+    let id = member_label(response.header.member_id.get());
+    let view = StatusView::new(&response, response.value.has_details, &members);
+    context.print(&view.with_backup_age(response.value.backup_age))?;
+    if response.value.ready || !args.ready {
         return Ok(());
     }
     Err(Failure::Unavailable(format!(

@@ -3,7 +3,7 @@
 use std::{mem, time::Duration};
 
 use jiff::tz::TimeZone;
-use quorate_client::{EventQuery, PointInTime, Reason};
+use quorate_client::{EventQuery, PointInTime};
 use quorate_model::ServiceName;
 use tokio::time::sleep;
 
@@ -32,17 +32,11 @@ pub(super) async fn events(context: &Context, args: &EventsArgs) -> Result<(), F
         };
     }
     let request = async {
-        let Some(service) = args.plain_service() else {
-            return client.timeline(&query).await;
-        };
-        // Scripts for release 0.3.0 expect its kinds, and one event for each instance.
-        if context.output != OutputFormat::Json {
-            let result = client.timeline(&query).await;
-            if !matches!(&result, Err(error) if error.reason() == Some(Reason::Unimplemented)) {
-                return result;
-            }
+        match args.plain_service() {
+            // Scripts rely on these kinds, and on one event for each instance.
+            Some(service) if context.output == OutputFormat::Json => client.events(service).await,
+            _ => client.timeline(&query).await,
         }
-        client.events(service).await
     };
     let response = context.send(Box::pin(request)).await?;
     if let Some(service) = args.service.as_ref().filter(|_| response.value.events.is_empty()) {

@@ -1,7 +1,7 @@
 //! Upgrade commands.
 
-use quorate_client::{ClusterResponse, Error, MemberVersion, Reason, UpgradeStatus};
-use quorate_model::{FeatureLevel, Filter, Include};
+use quorate_client::{Error, MemberVersion, UpgradeStatus};
+use quorate_model::FeatureLevel;
 use semver::Version;
 
 use super::Context;
@@ -11,20 +11,13 @@ use crate::{
     output::{self, UpgradeFinishedView, UpgradeStatusView},
 };
 
-/// The nodes that a warning names, so that it fits on a few lines.
-const NAMED_NODES_MAX: usize = 10;
-
 pub(super) async fn run(context: &Context, args: &UpgradeArgs) -> Result<(), Failure> {
     match args.verb {
         UpgradeVerb::Status => {
-            let mut response = explain_unimplemented(context, context.client.upgrade_status().await)?;
+            let mut response = context.send(context.client.upgrade_status()).await?;
             response.value.target = target_level(&response.value);
             context.load_names().await;
-            context.print(&UpgradeStatusView::from(&response))?;
-            if response.value.level < FeatureLevel::TRAFFIC && response.value.target >= FeatureLevel::TRAFFIC {
-                warn_of_failing_nodes(context).await;
-            }
-            Ok(())
+            context.print(&UpgradeStatusView::from(&response))
         }
         UpgradeVerb::Finish => finish(context).await,
     }
@@ -33,16 +26,14 @@ pub(super) async fn run(context: &Context, args: &UpgradeArgs) -> Result<(), Fai
 /// Checks the members first: an older member reports success once the cluster has the highest level that it knows.
 async fn finish(context: &Context) -> Result<(), Failure> {
     let status = context.client.upgrade_status().await;
-    // A schedule of 0.4.0 or later accepts the snapshots of newer levels, and level 4 is that of 0.4.0.
-    let may_have_old_schedules = !matches!(&status, Ok(status) if status.value.level >= FeatureLevel::new(4));
     // A token may have `cluster-manage` without `cluster-read`.
     if !matches!(status, Err(Error::AccessDenied { .. })) {
-        let status = explain_unimplemented(context, status)?.value;
+        let status = status.map_err(|error| context.failure(&error))?.value;
         context.load_names().await;
         check_members(&status)?;
     }
-    let response = explain_unimplemented(context, context.client.finish_upgrade_report().await)?;
-    let finished = response.value.finished;
+    let response = context.send(context.client.finish_upgrade()).await?;
+    let finished = &response.value;
     if finished.level < FeatureLevel::NEWEST {
         let problem = format!(
             "the cluster has feature level {}, and level {} needs newer members: see `quorate upgrade status`",
@@ -54,14 +45,7 @@ async fn finish(context: &Context) -> Result<(), Failure> {
         }
         output::print_message(problem);
     }
-    context.print(&UpgradeFinishedView::from(&response))?;
-    if finished.changed && may_have_old_schedules {
-        output::print_message(
-            "restart each backup schedule that still runs a version before 0.4.0 with the new version: it rejects the \
-             new snapshots, and stops deleting old ones",
-        );
-    }
-    Ok(())
+    context.print(&UpgradeFinishedView::from(&response))
 }
 
 /// The level that the upgrade leads to: the highest one that any member supports. If the cluster has it already, the
@@ -101,52 +85,6 @@ fn check_members(status: &UpgradeStatus) -> Result<(), Failure> {
         status.level,
         problems.join("; ")
     )))
-}
-
-/// Names the nodes whose instances the next feature level takes out. The caller may lack the permission to read them.
-async fn warn_of_failing_nodes(context: &Context) -> Option<()> {
-    let client = context.client.with_namespace("consul".parse().ok()?);
-    let records = client
-        .resolve(
-            &"nodes".parse().ok()?,
-            Filter {
-                include: Include::All,
-                ..Filter::default()
-            },
-        )
-        .await
-        .ok()?
-        .value
-        .instances;
-    let failing: Vec<_> = records.iter().filter(|record| !record.is_available()).collect();
-    let named: Vec<_> = failing
-        .iter()
-        .take(NAMED_NODES_MAX)
-        .map(|record| record.key().id.as_str())
-        .collect();
-    (!named.is_empty()).then(|| {
-        output::print_message(format_args!(
-            "nodes of the Consul API are not healthy ({} in all): {}. After `upgrade finish`, the instances on a failing \
-             node leave all APIs: see `quorate resolve nodes -n consul --explain`",
-            failing.len(),
-            named.join(", ")
-        ));
-    })
-}
-
-/// Converts errors. A member of the first release does not support these requests, so the error says what to do.
-fn explain_unimplemented<T>(
-    context: &Context,
-    result: Result<ClusterResponse<T>, Error>,
-) -> Result<ClusterResponse<T>, Failure> {
-    result.map_err(|error| match error.reason() {
-        Some(Reason::Unimplemented) => Failure::Failed(
-            "the member that responded runs the first release, which has no feature levels: select an upgraded \
-             member with --endpoints"
-                .to_owned(),
-        ),
-        _ => Failure::from_request_error(&error, &context.endpoints),
-    })
 }
 
 #[cfg(test)]

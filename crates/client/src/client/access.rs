@@ -15,9 +15,9 @@ use quorate_proto::{
 
 use super::Client;
 use crate::{
-    AccessReport, AccessStatus, ClusterResponse, EnforcementSet, Error, Reason, RefusedCallers, RevocationReport,
-    RoleDeleted, RoleReplaced, RoleSet, SessionsEnded, TokenCreated, TokenRevoked, TokenState, TokenStored,
-    model::Role, rpc::RequestKind,
+    AccessReport, AccessStatus, ClusterResponse, EnforcementSet, Error, Reason, RefusedCallers, RoleDeleted,
+    RoleReplaced, RoleSet, SessionsEnded, TokenCreated, TokenRevoked, TokenState, TokenStored, model::Role,
+    rpc::RequestKind,
 };
 
 /// The attempts to replace a role. One of its concurrent writers succeeds in each round, so this many all succeed.
@@ -88,8 +88,6 @@ impl Client {
 
     /// Creates a role, or replaces all its rules, including those for keys and for mirrors. Returns the removed rules.
     ///
-    /// It reads the role first. Below feature level 4, it can miss a rule that another writer adds at the same moment.
-    ///
     /// # Errors
     ///
     /// As [`set_role`](Self::set_role), and `STALE_GENERATION` if other writers change the role during each attempt.
@@ -109,15 +107,9 @@ impl Client {
             .iter()
             .find(|it| it.name() == role.name() && *it.name() != RoleName::admin());
         let current = current.map(|it| &it.inner);
-        // Even an empty list of a kind needs the feature level of that kind.
-        let without_condition = clearing(role, |kind| current.is_some_and(|it| it.sets(kind)))?;
-        let complete = clearing(role, |_| true)?;
-        let response = match self.send_role(complete, Some(RoleCondition::of(current))).await {
-            Err(error) if error.reason() == Some(Reason::UpgradePending) => {
-                self.send_role(without_condition, None).await?
-            }
-            result => result?,
-        };
+        let response = self
+            .send_role(with_all_kinds(role)?, Some(RoleCondition::of(current)))
+            .await?;
         let previous = current.into_iter().flat_map(quorate_model::Role::rules);
         let removed = previous.filter(|rule| response.value.changed && !role.inner.rules().contains(rule));
         let removed_rules = removed.map(ToString::to_string).collect();
@@ -178,20 +170,10 @@ impl Client {
         description: TokenDescription,
         expires_after: Option<Duration>,
     ) -> Result<ClusterResponse<TokenStored>, Error> {
-        let id = text.id();
         let request = token_request(roles, description, expires_after).and_then(|request| request.with_text(text));
         let request = pb::CreateTokenRequest::from(request.map_err(Error::invalid_argument)?);
         let send = |channel, request| async move { AccessClient::new(channel).create_token(request).await };
-        let stored: ClusterResponse<TokenStored> = self.rpc.call(RequestKind::Write, request, send).await?;
-        if stored.value.token.id == id {
-            return Ok(stored);
-        }
-        // A member of version 0.2.0 has generated a token instead.
-        self.revoke_token(stored.value.token.id).await?;
-        Err(Error::Refused {
-            reason: Reason::Unimplemented,
-            message: "the member cannot store a given token: upgrade it to version 0.3.0".to_owned(),
-        })
+        self.rpc.call(RequestKind::Write, request, send).await
     }
 
     /// Stores a token with the secret of another system. It expires at a wall-clock time in milliseconds since the Unix
@@ -261,7 +243,9 @@ impl Client {
     ///
     /// [`Error::Refused`] with `ACCESS_CHANGE_REFUSED` if the token is the last way to administer the cluster.
     pub async fn revoke_token(&self, id: TokenId) -> Result<ClusterResponse<TokenRevoked>, Error> {
-        Ok(self.revoke_token_with_report(id).await?.map(|report| report.revoked))
+        let request = pb::RevokeTokenRequest::from(RevokeToken { id, force: self.force });
+        let send = |channel, request| async move { AccessClient::new(channel).revoke_token(request).await };
+        self.rpc.call(RequestKind::Write, request, send).await
     }
 
     /// Ends the sessions of the Consul API and the strict leases that a token has created, also after its revocation.
@@ -275,20 +259,11 @@ impl Client {
         let send = |channel, request| async move { AccessClient::new(channel).end_sessions(request).await };
         self.rpc.call(RequestKind::Write, request, send).await
     }
-
-    /// Like [`revoke_token`](Self::revoke_token), with the number of the sessions that remain.
-    pub async fn revoke_token_with_report(&self, id: TokenId) -> Result<ClusterResponse<RevocationReport>, Error> {
-        let request = pb::RevokeTokenRequest::from(RevokeToken { id, force: self.force });
-        let send = |channel, request| async move { AccessClient::new(channel).revoke_token(request).await };
-        self.rpc.call(RequestKind::Write, request, send).await
-    }
 }
 
-/// The role with an empty list for each selected kind of rules that it does not set.
-fn clearing(role: &Role, is_selected: impl Fn(RuleKind) -> bool) -> Result<quorate_model::Role, Error> {
-    let mut kinds = RuleKind::ALL
-        .into_iter()
-        .filter(|kind| !role.inner.sets(*kind) && is_selected(*kind));
+/// The role with an empty list for each kind of rules that it does not set.
+fn with_all_kinds(role: &Role) -> Result<quorate_model::Role, Error> {
+    let mut kinds = RuleKind::ALL.into_iter().filter(|kind| !role.inner.sets(*kind));
     let cleared = kinds.try_fold(role.inner.clone(), |role, kind| role.with_rules(kind, Vec::new()));
     cleared.map_err(Error::invalid_argument)
 }

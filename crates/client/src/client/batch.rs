@@ -79,9 +79,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// The error of one of the writes. [`Error::Refused`] with `STALE_GENERATION` if a condition does not hold, or with
-    /// `UPGRADE_PENDING` below feature level 3. [`Error::OutcomeUnknown`] if a member before 0.3.0 has received the
-    /// batch: it executes the writes independently and without their conditions.
+    /// The error of one of the writes. [`Error::Refused`] with `STALE_GENERATION` if a condition does not hold.
     pub async fn write_atomic(&self, writes: Vec<Write>) -> Result<ClusterResponse<Vec<AtomicWritten>>, Error> {
         let send = |channel, request| async move { registry_client(channel).write_batch(request).await };
         self.rpc.call(RequestKind::Write, self.to_atomic(writes), send).await

@@ -5,8 +5,8 @@ use quorate_proto::cluster::{self as pb, governance_client::GovernanceClient};
 
 use super::Client;
 use crate::{
-    Callers, ClusterResponse, Error, ServiceMetrics, Timeline,
-    rpc::{MemberService, RESPONSE_LEN_MAX, RequestKind},
+    Callers, ClusterResponse, Error, EventQuery, ServiceMetrics, Timeline,
+    rpc::{MemberService, RESPONSE_LEN_MAX},
 };
 
 // === impl Client ===
@@ -15,14 +15,13 @@ impl Client {
     /// Lists the callers of `service`, or of all services of the namespace that this client may operate. With
     /// `version`, lists only the callers whose filter accepts that version and no other available version.
     ///
-    /// The member that responds merges the records of all members. A member that is silent or too old is not an error:
+    /// The member that responds merges the records of all members. A member that is silent is not an error:
     /// check [`Callers::observed`] before concluding that a service has no callers.
     ///
     /// # Errors
     ///
     /// [`Error::AccessDenied`] without the permission `operate` for `service`. [`Error::InvalidArgument`] for a version
-    /// without a service. [`Error::Refused`] with `UNIMPLEMENTED` if the release of the responding member records no
-    /// callers.
+    /// without a service.
     pub async fn callers(
         &self,
         service: Option<&ServiceName>,
@@ -47,26 +46,17 @@ impl Client {
 
     /// Lists the newest 1,000 events of the instances and guards of a service, which need not exist.
     /// [`timeline`](Self::timeline) has filters, and all other events.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Refused`] with `UNIMPLEMENTED` if the release of the member records no events.
     pub async fn events(&self, service: &ServiceName) -> Result<ClusterResponse<Timeline>, Error> {
-        let request = pb::ListEventsRequest {
-            namespace: self.namespace.to_string(),
-            service: service.to_string(),
-            ..pb::ListEventsRequest::default()
+        let query = EventQuery {
+            service: Some(service.clone()),
+            kinds: vec!["instance".to_owned(), "guard".to_owned()],
+            ..EventQuery::default()
         };
-        let send = |channel, request| async move { governance_client(channel).list_events(request).await };
-        self.rpc.call(RequestKind::Lookup, request, send).await
+        self.timeline(&query).await
     }
 
     /// Lists the metrics of `service`, or of all services of the namespace that this client may read, ordered by name.
     /// A service with settings is listed even without instances.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Refused`] with `UNIMPLEMENTED` if the release of the member has no metrics of services.
     pub async fn service_metrics(
         &self,
         service: Option<&ServiceName>,

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::Client;
 use crate::{
-    ClusterResponse, Error, LeaseGranted, LeaseReport, LeaseRevoked, LeaseSecret, LeaseState, Renewed,
+    ClusterResponse, Error, LeaseGranted, LeaseRevoked, LeaseSecret, LeaseState, Renewed,
     rpc::{RequestKind, leases_client},
 };
 
@@ -149,11 +149,6 @@ impl Client {
     ///
     /// [`Error::Refused`] with `LEASE_NOT_FOUND` if it does not exist.
     pub async fn get_lease(&self, id: LeaseId) -> Result<ClusterResponse<LeaseState>, Error> {
-        Ok(self.lease_report(id).await?.map(|report| report.state))
-    }
-
-    /// Like [`get_lease`](Self::get_lease), with the kind of the lease, and the number of its locks.
-    pub async fn lease_report(&self, id: LeaseId) -> Result<ClusterResponse<LeaseReport>, Error> {
         let request = |consistency| pb::GetLeaseRequest::from(GetLease { id, consistency });
         let send = |channel, request| async move { leases_client(channel).get_lease(request).await };
         self.read(request, send).await
@@ -162,32 +157,23 @@ impl Client {
     /// Lists the leases of all namespaces, ordered by id: all of them, or only lapsed ones. Requests several pages if
     /// necessary, each with its own deadline. The header is that of the last page.
     pub async fn list_leases(&self, lapsed_only: bool) -> Result<ClusterResponse<Vec<LeaseState>>, Error> {
-        let response = self.list_lease_reports(lapsed_only).await?;
-        Ok(response.map(|reports| reports.into_iter().map(|report| report.state).collect()))
-    }
-
-    /// Like [`list_leases`](Self::list_leases), with the kind of each lease, and the number of its locks.
-    pub async fn list_lease_reports(&self, lapsed_only: bool) -> Result<ClusterResponse<Vec<LeaseReport>>, Error> {
         self.lease_pages(lapsed_only, None).await
     }
 
-    /// Like [`list_lease_reports`](Self::list_lease_reports), for the leases that one token has created.
+    /// Like [`list_leases`](Self::list_leases), for the leases that one token has created.
     pub async fn list_leases_of_token(
         &self,
         token: TokenId,
         lapsed_only: bool,
-    ) -> Result<ClusterResponse<Vec<LeaseReport>>, Error> {
-        let mut response = self.lease_pages(lapsed_only, Some(token)).await?;
-        // Members before version 0.4.0 ignore the filter.
-        response.value.retain(|report| report.token == Some(token));
-        Ok(response)
+    ) -> Result<ClusterResponse<Vec<LeaseState>>, Error> {
+        self.lease_pages(lapsed_only, Some(token)).await
     }
 
     async fn lease_pages(
         &self,
         lapsed_only: bool,
         token: Option<TokenId>,
-    ) -> Result<ClusterResponse<Vec<LeaseReport>>, Error> {
+    ) -> Result<ClusterResponse<Vec<LeaseState>>, Error> {
         let request = |consistency, page_token| pb::ListLeasesRequest {
             page_token,
             ..ListLeases {

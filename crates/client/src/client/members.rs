@@ -9,8 +9,8 @@ use quorate_proto::cluster::{self as pb, cluster_client::ClusterClient};
 
 use super::Client;
 use crate::{
-    ChangeReport, ClusterResponse, Error, LeaderTransferred, MemberAdded, MemberList, MemberRemoved, MemberReport,
-    SelfTest, TargetRole, UpgradeFinished, UpgradeReport, UpgradeStatus, rpc::RequestKind,
+    ClusterResponse, Error, LeaderTransferred, MemberAdded, MemberChanged, MemberList, MemberRemoved, SelfTest,
+    TargetRole, UpgradeFinished, UpgradeStatus, rpc::RequestKind,
 };
 
 // === impl Client ===
@@ -18,11 +18,6 @@ use crate::{
 impl Client {
     /// Lists the members as the leader sees them, with their replication progress.
     pub async fn list_members(&self) -> Result<ClusterResponse<MemberList>, Error> {
-        Ok(self.member_report().await?.map(|report| report.list))
-    }
-
-    /// Like [`list_members`](Self::list_members), with names, zones, spares and the progress of catching up.
-    pub async fn member_report(&self) -> Result<ClusterResponse<MemberReport>, Error> {
         let send = |channel, request| async move { ClusterClient::new(channel).list_members(request).await };
         self.rpc
             .call(RequestKind::Lookup, pb::ListMembersRequest {}, send)
@@ -37,19 +32,6 @@ impl Client {
         client_address: &MemberAddress,
         target_role: TargetRole,
     ) -> Result<ClusterResponse<MemberAdded>, Error> {
-        let response = self
-            .add_member_report(peer_address, client_address, target_role)
-            .await?;
-        Ok(response.map(|report| report.result))
-    }
-
-    /// Like [`add_member`](Self::add_member), with warnings.
-    pub async fn add_member_report(
-        &self,
-        peer_address: &MemberAddress,
-        client_address: &MemberAddress,
-        target_role: TargetRole,
-    ) -> Result<ClusterResponse<ChangeReport<MemberAdded>>, Error> {
         let request = pb::AddMemberRequest {
             peer_address: peer_address.to_string(),
             client_address: client_address.to_string(),
@@ -61,32 +43,13 @@ impl Client {
 
     /// Removes a member from the cluster permanently.
     pub async fn remove_member(&self, id: MemberId) -> Result<ClusterResponse<MemberRemoved>, Error> {
-        let response = self.remove_member_report(id).await?;
-        Ok(response.map(|report| report.result))
-    }
-
-    /// Like [`remove_member`](Self::remove_member), with warnings.
-    pub async fn remove_member_report(
-        &self,
-        id: MemberId,
-    ) -> Result<ClusterResponse<ChangeReport<MemberRemoved>>, Error> {
         let request = pb::RemoveMemberRequest { member_id: id.get() };
         let send = |channel, request| async move { ClusterClient::new(channel).remove_member(request).await };
         self.rpc.call(RequestKind::Write, request, send).await
     }
 
     /// Replaces the member `old`, which is removed permanently, by the member `new`, which has already joined.
-    pub async fn replace_member(&self, old: MemberId, new: MemberId) -> Result<ClusterResponse<()>, Error> {
-        let response = self.replace_member_report(old, new).await?;
-        Ok(response.map(|report| report.result))
-    }
-
-    /// Like [`replace_member`](Self::replace_member), with warnings.
-    pub async fn replace_member_report(
-        &self,
-        old: MemberId,
-        new: MemberId,
-    ) -> Result<ClusterResponse<ChangeReport<()>>, Error> {
+    pub async fn replace_member(&self, old: MemberId, new: MemberId) -> Result<ClusterResponse<MemberChanged>, Error> {
         let request = pb::ReplaceMemberRequest {
             old_id: old.get(),
             new_id: new.get(),
@@ -95,8 +58,7 @@ impl Client {
         self.rpc.call(RequestKind::Write, request, send).await
     }
 
-    /// Changes the recorded addresses of a member. Absent ones stay as they are. Members of the first release refuse
-    /// this with `UNIMPLEMENTED`.
+    /// Changes the recorded addresses of a member. Absent ones stay as they are.
     pub async fn update_member(
         &self,
         id: MemberId,
@@ -114,47 +76,33 @@ impl Client {
     }
 
     /// Makes a learner a voter.
-    pub async fn promote_member(&self, id: MemberId) -> Result<ClusterResponse<()>, Error> {
-        let response = self.promote_member_report(id).await?;
-        Ok(response.map(|report| report.result))
-    }
-
-    /// Like [`promote_member`](Self::promote_member), with warnings.
-    pub async fn promote_member_report(&self, id: MemberId) -> Result<ClusterResponse<ChangeReport<()>>, Error> {
+    pub async fn promote_member(&self, id: MemberId) -> Result<ClusterResponse<MemberChanged>, Error> {
         let request = pb::PromoteMemberRequest { member_id: id.get() };
         let send = |channel, request| async move { ClusterClient::new(channel).promote_member(request).await };
         self.rpc.call(RequestKind::Write, request, send).await
     }
 
     /// Makes a voter a learner.
-    pub async fn demote_member(&self, id: MemberId) -> Result<ClusterResponse<()>, Error> {
-        let response = self.demote_member_report(id).await?;
-        Ok(response.map(|report| report.result))
-    }
-
-    /// Like [`demote_member`](Self::demote_member), with warnings.
-    pub async fn demote_member_report(&self, id: MemberId) -> Result<ClusterResponse<ChangeReport<()>>, Error> {
+    pub async fn demote_member(&self, id: MemberId) -> Result<ClusterResponse<MemberChanged>, Error> {
         let request = pb::DemoteMemberRequest { member_id: id.get() };
         let send = |channel, request| async move { ClusterClient::new(channel).demote_member(request).await };
         self.rpc.call(RequestKind::Write, request, send).await
     }
 
-    /// Makes a voter or a learner a spare. Needs feature level 4; members before 0.4.0 refuse with `UNIMPLEMENTED`.
-    pub async fn make_spare(&self, id: MemberId) -> Result<ClusterResponse<ChangeReport<()>>, Error> {
+    /// Makes a voter or a learner a spare.
+    pub async fn make_spare(&self, id: MemberId) -> Result<ClusterResponse<MemberChanged>, Error> {
         let request = pb::MakeSpareRequest { member_id: id.get() };
         let send = |channel, request| async move { ClusterClient::new(channel).make_spare(request).await };
         self.rpc.call(RequestKind::Write, request, send).await
     }
 
-    /// Makes the responding member test its disk and its links to the voters, which may take 8 seconds. Members before
-    /// version 0.4.0 refuse this with `UNIMPLEMENTED`.
+    /// Makes the responding member test its disk and its links to the voters, which may take 8 seconds.
     pub async fn self_test(&self) -> Result<ClusterResponse<SelfTest>, Error> {
         let send = |channel, request| async move { ClusterClient::new(channel).self_test(request).await };
         self.rpc.call(RequestKind::Read, pb::SelfTestRequest {}, send).await
     }
 
-    /// Returns the feature level of the cluster, and the software version of each member. Members of the first release
-    /// refuse this with `UNIMPLEMENTED`.
+    /// Returns the feature level of the cluster, and the software version of each member.
     pub async fn upgrade_status(&self) -> Result<ClusterResponse<UpgradeStatus>, Error> {
         let send = |channel, request| async move { ClusterClient::new(channel).get_upgrade(request).await };
         self.rpc.call(RequestKind::Lookup, pb::GetUpgradeRequest {}, send).await
@@ -163,11 +111,6 @@ impl Client {
     /// Raises the cluster to the newest feature level, once every member supports it. Afterwards, members cannot be
     /// downgraded to an older version.
     pub async fn finish_upgrade(&self) -> Result<ClusterResponse<UpgradeFinished>, Error> {
-        Ok(self.finish_upgrade_report().await?.map(|report| report.finished))
-    }
-
-    /// Like [`finish_upgrade`](Self::finish_upgrade), with the tokens that can read all keys through snapshots.
-    pub async fn finish_upgrade_report(&self) -> Result<ClusterResponse<UpgradeReport>, Error> {
         let send = |channel, request| async move { ClusterClient::new(channel).finish_upgrade(request).await };
         self.rpc
             .call(RequestKind::Write, pb::FinishUpgradeRequest {}, send)

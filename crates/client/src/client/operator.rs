@@ -19,7 +19,7 @@ use quorate_proto::{
 use super::Client;
 use crate::{
     ClusterResponse, Error, GuardDropped, GuardRaised, GuardState, HostChanged, OverrideCleared, OverrideSet,
-    OverrideState, Overrides, Propagation, Reason, ServiceConfig, ServiceConfigured, SettingsSet, SettingsState,
+    Overrides, Propagation, ServiceConfig, ServiceConfigured,
     model::{OverrideSpec, VersionOverrideSpec},
     rpc::{RequestKind, operator_client},
 };
@@ -60,7 +60,7 @@ impl Client {
     }
 
     /// As [`set_override`](Self::set_override), for all instances of a service with one version, including those that
-    /// register later. Needs feature level 3.
+    /// register later.
     ///
     /// # Errors
     ///
@@ -142,17 +142,9 @@ impl Client {
         self.rpc.call_until(deadline, RequestKind::Write, &request, &send).await
     }
 
-    /// As [`list_all_overrides`](Self::list_all_overrides), without the overrides of versions.
-    pub async fn list_overrides(
-        &self,
-        service: Option<&ServiceName>,
-    ) -> Result<ClusterResponse<Vec<OverrideState>>, Error> {
-        Ok(self.list_all_overrides(service).await?.map(|all| all.overrides))
-    }
-
     /// Lists the overrides of the namespace, ordered by target: all of them, or those that affect `service`. Requests
     /// several pages if necessary, each with its own deadline. The header is that of the last page.
-    pub async fn list_all_overrides(&self, service: Option<&ServiceName>) -> Result<ClusterResponse<Overrides>, Error> {
+    pub async fn list_overrides(&self, service: Option<&ServiceName>) -> Result<ClusterResponse<Overrides>, Error> {
         let list = |consistency| ListOverrides {
             namespace: self.namespace.clone(),
             service: service.cloned(),
@@ -167,24 +159,8 @@ impl Client {
         self.read_pages(request, send).await
     }
 
-    /// Changes the settings of a service, which need not exist. With `reset`, all settings are set to their defaults
-    /// first.
-    pub async fn set_service_settings(
-        &self,
-        service: &ServiceName,
-        patch: SettingsPatch,
-        reset: bool,
-    ) -> Result<ClusterResponse<SettingsSet>, Error> {
-        let response = self.configure_service(service, patch, None, reset).await?;
-        Ok(response.map(|ServiceConfigured { settings, changed, .. }| SettingsSet { settings, changed }))
-    }
-
     /// Sets the number of available instances that drains and overrides of operators must leave. They fail with
-    /// [`Error::BelowMinimum`] otherwise. The service need not exist. Needs feature level 3.
-    ///
-    /// # Errors
-    ///
-    /// Those of [`configure_service`](Self::configure_service).
+    /// [`Error::BelowMinimum`] otherwise. The service need not exist.
     pub async fn set_min_available(
         &self,
         service: &ServiceKey,
@@ -196,13 +172,8 @@ impl Client {
             .await
     }
 
-    /// As [`set_service_settings`](Self::set_service_settings), and changes the minimum of available instances in the
-    /// same write. `reset` also removes the previous minimum.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Refused`] with `UPGRADE_PENDING` for a minimum below feature level 3. If the member is older than 0.3.0,
-    /// it has applied the other changes.
+    /// Changes the settings of a service, which need not exist, and its minimum of available instances. With `reset`,
+    /// all of them are set to their defaults first.
     pub async fn configure_service(
         &self,
         service: &ServiceName,
@@ -218,20 +189,10 @@ impl Client {
             reset,
         });
         let send = |channel, request| async move { OperatorClient::new(channel).set_service_settings(request).await };
-        require_minimum(self.rpc.call(RequestKind::Write, request, send).await?, min_available)
+        self.rpc.call(RequestKind::Write, request, send).await
     }
 
-    /// Returns the settings of a service, defaults included.
-    pub async fn get_service_settings(&self, service: &ServiceName) -> Result<ClusterResponse<SettingsState>, Error> {
-        let response = self.service_config(service).await?;
-        Ok(response.map(
-            |ServiceConfig {
-                 settings, customized, ..
-             }| SettingsState { settings, customized },
-        ))
-    }
-
-    /// As [`get_service_settings`](Self::get_service_settings), with the minimum of available instances.
+    /// Returns the settings of a service, defaults included, and its minimum of available instances.
     pub async fn service_config(&self, service: &ServiceName) -> Result<ClusterResponse<ServiceConfig>, Error> {
         let request = |consistency| {
             let service = self.service_key(service);
@@ -270,36 +231,5 @@ impl Client {
         let request = |consistency| pb::ListGuardsRequest::from(ListGuards { consistency });
         let send = |channel, request| async move { OperatorClient::new(channel).list_guards(request).await };
         self.read(request, send).await
-    }
-}
-
-/// Fails if the member has ignored the requested minimum, as members before 0.3.0 do.
-fn require_minimum(
-    response: ClusterResponse<ServiceConfigured>,
-    requested: Option<MinAvailable>,
-) -> Result<ClusterResponse<ServiceConfigured>, Error> {
-    if requested.is_none_or(|minimum| minimum == response.value.min_available) {
-        return Ok(response);
-    }
-    let message = format!(
-        "member {} is older than 0.3.0, and has applied the settings without the minimum; upgrade all members, and run \
-         `quorate upgrade finish`",
-        response.header.member_id
-    );
-    Err(Error::refused(Reason::UpgradePending, message))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::testing::header;
-
-    #[test]
-    fn minimum_that_an_older_member_has_ignored_is_an_error() {
-        let without_minimum = || ClusterResponse::new(Some(header(7)), ServiceConfigured::default()).unwrap();
-        assert!(require_minimum(without_minimum(), None).is_ok());
-        assert!(require_minimum(without_minimum(), Some(MinAvailable::NONE)).is_ok());
-        let error = require_minimum(without_minimum(), Some(3.try_into().unwrap())).unwrap_err();
-        assert_eq!(error.reason(), Some(Reason::UpgradePending));
     }
 }

@@ -1,4 +1,4 @@
-//! Export and import of prepared queries. Members before version 0.4.0 refuse them with `UNIMPLEMENTED`.
+//! Export and import of prepared queries.
 
 use quorate_model::Revision;
 use quorate_proto::cluster::{self as pb, queries_client::QueriesClient};

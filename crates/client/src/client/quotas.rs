@@ -1,4 +1,4 @@
-//! Requests about usage and quotas. Members before version 0.4.0 refuse them with `UNIMPLEMENTED`.
+//! Requests about usage and quotas.
 
 use quorate_model::keys::KeyPattern;
 use quorate_proto::cluster::{self as pb, quotas_client::QuotasClient};
@@ -11,10 +11,6 @@ use crate::{ClusterResponse, Error, Quota, QuotaCleared, QuotaLimits, QuotaSet, 
 impl Client {
     /// Reports the usage of the readable services and keys that match `pattern`, or of all namespaces. Each list has the
     /// `top` largest entries: 10 for 0, and at most 1,000.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Refused`] with `UNIMPLEMENTED` from a member before version 0.4.0.
     pub async fn usage(&self, pattern: Option<&KeyPattern>, top: u32) -> Result<ClusterResponse<UsageReport>, Error> {
         let pattern = pattern.map_or_default(ToString::to_string);
         let send = |channel, request| async move { QuotasClient::new(channel).get_usage(request).await };

@@ -14,8 +14,7 @@ use tonic::{Request, Response};
 
 use super::Client;
 use crate::{
-    ClusterResponse, Error, Explained, Header, Instances, NamespaceSummary, ServiceSummary, Status, StatusReport,
-    response,
+    ClusterResponse, Error, Explained, Header, Instances, NamespaceSummary, ServiceSummary, Status, response,
     rpc::{MemberService, RequestKind, registry_client},
 };
 
@@ -111,8 +110,7 @@ impl Client {
         self.read_pages(request, send).await
     }
 
-    /// Lists the namespaces with a service that the client may read, ordered by name. Members before 0.3.0 reject the
-    /// request with `UNIMPLEMENTED`.
+    /// Lists the namespaces with a service that the client may read, ordered by name.
     pub async fn list_namespaces(&self) -> Result<ClusterResponse<Vec<NamespaceSummary>>, Error> {
         let list = |consistency| ListNamespaces {
             consistency,
@@ -127,7 +125,7 @@ impl Client {
     }
 
     /// Searches all services that the client may read for instances in any state, ordered by namespace, service and id.
-    /// The namespace of the client does not apply. Members before 0.3.0 reject the request with `UNIMPLEMENTED`.
+    /// The namespace of the client does not apply.
     ///
     /// Requests several pages if necessary, each with its own deadline. The header is that of the last page.
     pub async fn find_instances(
@@ -145,12 +143,6 @@ impl Client {
         };
         let send = |channel, request| async move { registry_client(channel).find_instances(request).await };
         self.read_pages(request, send).await
-    }
-
-    /// Like [`Client::status`], with the names of the members, and whether the client may see the details.
-    pub async fn status_report(&self) -> Result<ClusterResponse<StatusReport>, Error> {
-        let send = |channel, request| async move { ClusterClient::new(channel).status(request).await };
-        self.rpc.call(RequestKind::Read, StatusRequest {}, send).await
     }
 
     /// Returns the status of the member that responds.

@@ -114,7 +114,7 @@ async fn writes_of_operators_are_not_retried_after_a_lost_response() {
         retries(|client| async move { client.clear_override(target()).await }).await,
         retries(|client| async move {
             let patch = SettingsPatch::default();
-            client.set_service_settings(&service(), patch, true).await
+            client.configure_service(&service(), patch, None, true).await
         })
         .await,
         retries(|client| async move { client.add_member(&a, &b, crate::TargetRole::Voter).await }).await,

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use quorate_model::{Epoch, Revision, ServiceName};
 use quorate_proto::cluster as pb;
-use tonic::{Response, Status};
 
 use super::{Client, governance::governance_client, reads::advance_page};
 use crate::{
@@ -19,9 +18,6 @@ const PAGE_LEN: u16 = 1_000;
 /// How long a member waits for new events, or for its peers to fill a gap. A member that hangs delays a follower by
 /// as much.
 const FOLLOW_WAIT_MS: u64 = 10_000;
-
-const OLD_MEMBER: &str = "the member runs a release before 0.4.0, which only lists the recent events of one service, \
-                          without options: upgrade it, or use another member";
 
 /// Selects events. The default selects the newest 1,000 of the client's namespace and of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -96,21 +92,17 @@ impl Client {
     /// [`Timeline::truncated`] before concluding that something did not happen.
     ///
     /// Requests several pages if necessary, each with its own deadline. The header is that of the last page.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Refused`] with `UNIMPLEMENTED` from a member before 0.4.0, which has only [`events`](Self::events).
     pub async fn timeline(&self, query: &EventQuery) -> Result<ClusterResponse<Timeline>, Error> {
         let is_forward = query.revision.is_some() || query.after_revision.is_some();
         let mut request = self.events_request(query)?;
-        let ClusterResponse { mut header, value } = self.events_page(&request, Reason::Unimplemented).await?;
+        let ClusterResponse { mut header, value } = self.events_page(&request).await?;
         let (mut next, mut timeline) = (value.next_page_token, value.items);
         if !is_forward {
             timeline.events.reverse();
         }
         while timeline.events.len() < query.limit && advance_page(&mut request.page_token, next, &header)? {
             request.page_size = page_size(query.limit - timeline.events.len());
-            let page = self.events_page(&request, Reason::NotReady).await?;
+            let page = self.events_page(&request).await?;
             (header, next) = (page.header, page.value.next_page_token);
             add_page(&mut timeline, page.value.items, is_forward);
         }
@@ -140,8 +132,7 @@ impl Client {
     /// # Errors
     ///
     /// [`Error::Refused`] with `INVALID_ARGUMENT` for a future time, and if the timeline is not complete since then:
-    /// the message names the earliest possible time. With `REVISION_AHEAD` for a future revision, and with
-    /// `UNIMPLEMENTED` from a member before 0.4.0.
+    /// the message names the earliest possible time. With `REVISION_AHEAD` for a future revision.
     pub async fn resolve_at(
         &self,
         service: &ServiceName,
@@ -184,19 +175,12 @@ impl Client {
         })
     }
 
-    /// Requests one page. A member before 0.4.0 fails with `if_old`, which decides whether the next member is tried.
+    /// Requests one page.
     async fn events_page(
         &self,
         request: &pb::ListEventsRequest,
-        if_old: Reason,
     ) -> Result<ClusterResponse<ResponsePage<Timeline>>, Error> {
-        let send = |channel, request| async move {
-            let result = governance_client(channel).list_events(request).await;
-            if is_from_old_member(&result) {
-                return Err(if_old.status(OLD_MEMBER));
-            }
-            result
-        };
+        let send = |channel, request| async move { governance_client(channel).list_events(request).await };
         let deadline = Deadline::with_wait(self.rpc.deadline(), Duration::from_millis(request.wait_ms));
         self.rpc.call_until(deadline, RequestKind::Lookup, request, &send).await
     }
@@ -224,9 +208,7 @@ impl TimelineFollower {
             wait_ms: FOLLOW_WAIT_MS,
             ..self.client.events_request(&self.query)?
         };
-        // A member that has responded earlier may only be restarting, during an upgrade.
-        let if_old = self.epoch.map_or(Reason::Unimplemented, |_| Reason::NotReady);
-        let ClusterResponse { header, value: page } = self.client.events_page(&request, if_old).await?;
+        let ClusterResponse { header, value: page } = self.client.events_page(&request).await?;
         if *self.epoch.get_or_insert(header.epoch) != header.epoch {
             let message = "the cluster was restored from a backup, and has another timeline: start again";
             return Err(Error::refused(Reason::EpochMismatch, message.to_owned()));
@@ -260,14 +242,6 @@ fn add_page(timeline: &mut Timeline, mut page: Timeline, is_forward: bool) {
     timeline.truncated = page.truncated;
     timeline.events.extend(page.events);
     timeline.gaps.extend(page.gaps);
-}
-
-/// Release 0.3.0 ignores all filters, and rejects a request without a service.
-fn is_from_old_member(result: &Result<Response<pb::ListEventsResponse>, Status>) -> bool {
-    match result {
-        Ok(response) => !response.get_ref().filters_applied,
-        Err(status) => status.message().starts_with("service: invalid service name"),
-    }
 }
 
 /// Members refuse a number outside of this range, and have no events there.

@@ -13,10 +13,6 @@ impl Client {
     ///
     /// Each member knows only its own streams. Use a client with one endpoint and without
     /// [discovery](crate::Builder::discover) for each member, so that all pages come from that member.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Refused`] with `UNIMPLEMENTED` if the release of the member has no xDS.
     pub async fn xds_clients(&self) -> Result<ClusterResponse<Vec<XdsClient>>, Error> {
         let request = |_consistency, page_token| pb::ListXdsClientsRequest {
             page_size: 0,

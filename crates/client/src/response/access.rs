@@ -156,15 +156,7 @@ pub struct TokenStored {
 pub struct TokenRevoked {
     /// Whether the token existed.
     pub existed: bool,
-}
-
-/// The result of revoking a token, with the sessions that remain.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct RevocationReport {
-    /// The revocation.
-    pub revoked: TokenRevoked,
-    /// The number of the token's sessions of the Consul API.
+    /// The number of its sessions of the Consul API, which remain.
     pub sessions: u64,
 }
 
@@ -392,20 +384,11 @@ impl TryFrom<pb::EndSessionsResponse> for ClusterResponse<SessionsEnded> {
     }
 }
 
-impl TryFrom<pb::RevokeTokenResponse> for ClusterResponse<RevocationReport> {
-    type Error = InvalidField;
-
-    fn try_from(message: pb::RevokeTokenResponse) -> Result<Self, InvalidField> {
-        let sessions = message.sessions;
-        Ok(ClusterResponse::<TokenRevoked>::try_from(message)?.map(|revoked| RevocationReport { revoked, sessions }))
-    }
-}
-
 impl TryFrom<pb::RevokeTokenResponse> for ClusterResponse<TokenRevoked> {
     type Error = InvalidField;
 
     fn try_from(message: pb::RevokeTokenResponse) -> Result<Self, InvalidField> {
-        let existed = message.existed;
-        Self::new(message.header, TokenRevoked { existed })
+        let pb::RevokeTokenResponse { existed, sessions, .. } = message;
+        Self::new(message.header, TokenRevoked { existed, sessions })
     }
 }

@@ -1,6 +1,6 @@
 //! Responses to write batches.
 
-use quorate_model::{Generation, InvalidValue, LeaseId, Revision};
+use quorate_model::{Generation, LeaseId, Revision};
 use quorate_proto::{
     convert::InvalidField,
     registry::{self as pb, write_batch_response as parts},
@@ -34,11 +34,6 @@ impl TryFrom<pb::WriteBatchResponse> for ClusterResponse<Vec<AtomicWritten>> {
     type Error = InvalidField;
 
     fn try_from(message: pb::WriteBatchResponse) -> Result<Self, InvalidField> {
-        if !message.atomic {
-            let problem = "the member is older than 0.3.0, and has executed the writes independently and without \
-                           their conditions; upgrade the cluster";
-            return Err(InvalidField::new("atomic", InvalidValue::new("batch", problem)));
-        }
         let parse = |item: parts::ItemOutcome| {
             let Some(parts::item_outcome::Outcome::Done(done)) = item.outcome else {
                 return Err(InvalidField::missing("outcomes", "the success of each item"));
@@ -91,22 +86,5 @@ pub(super) fn parse_failure(failed: parts::Failed) -> Error {
             message,
         },
         Retry::SameKeyOnly => Error::OutcomeUnknown { message },
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn item_that_the_minimum_refuses_has_a_known_outcome() {
-        let (reason, message) = (BELOW_MINIMUM.word.to_owned(), "why".to_owned());
-        assert!(parse_failure(parts::Failed { reason, message }).is_below_minimum());
-    }
-
-    #[test]
-    fn response_of_an_older_member_to_an_atomic_batch_is_rejected() {
-        let parsed = ClusterResponse::<Vec<AtomicWritten>>::try_from(pb::WriteBatchResponse::default());
-        assert_eq!(parsed.unwrap_err().field(), "atomic");
     }
 }

@@ -98,8 +98,6 @@ pub enum Observation {
     },
     /// The member did not respond, so its callers are missing.
     Silent,
-    /// The release of the member does not record callers.
-    Unsupported,
 }
 
 /// An edge in the graph of services: all lookups of a service by the callers with one name.
@@ -240,7 +238,7 @@ impl Observation {
     pub const fn time(self) -> Option<Duration> {
         match self {
             Self::Since { observed, .. } => Some(observed),
-            Self::Silent | Self::Unsupported => None,
+            Self::Silent => None,
         }
     }
 }
@@ -262,14 +260,13 @@ impl TryFrom<pb::ListCallersResponse> for ClusterResponse<ResponsePage<Callers>>
 }
 
 fn member(message: pb::MemberObservation) -> Result<MemberObservation, InvalidField> {
-    let observation = match (message.observed_ms.zip(message.since_ms), message.state()) {
-        (Some((observed_ms, since_ms)), _) => Observation::Since {
+    let observation = match message.observed_ms.zip(message.since_ms) {
+        Some((observed_ms, since_ms)) => Observation::Since {
             observed: Duration::from_millis(observed_ms),
             since_ms,
             dropped: message.dropped,
         },
-        (None, pb::ObservationState::Unsupported) => Observation::Unsupported,
-        (None, _) => Observation::Silent,
+        None => Observation::Silent,
     };
     let id = message.member_id.try_into().field("members.member_id")?;
     Ok(MemberObservation { id, observation })

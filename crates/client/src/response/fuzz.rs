@@ -10,11 +10,11 @@ use quorate_proto::{cluster, registry as pb};
 
 use super::{
     AccessReport, Callers, CheckReported, ClusterResponse, Deregistered, EnforcementSet, Explained, GuardDropped,
-    GuardRaised, GuardState, InstanceUpdated, Instances, ItemOutcomes, LeaderTransferred, LeaseGranted, LeaseReport,
-    LeaseRevoked, LeaseState, MemberAdded, MemberList, MemberRemoved, OverrideCleared, OverrideSet, OverrideState,
-    Overrides, PastInstances, Picked, RefusedCallers, Registered, Renewed, ResponsePage, RoleDeleted, RoleSet,
-    SelfTest, ServiceConfig, ServiceConfigured, ServiceMetrics, ServiceSummary, Status, Timeline, TokenCreated,
-    TokenRevoked, TokenState, UpgradeReport, UpgradeStatus, XdsClient,
+    GuardRaised, GuardState, InstanceUpdated, Instances, ItemOutcomes, LeaderTransferred, LeaseGranted, LeaseRevoked,
+    LeaseState, MemberAdded, MemberList, MemberRemoved, OverrideCleared, OverrideSet, OverrideState, Overrides,
+    PastInstances, Picked, RefusedCallers, Registered, Renewed, ResponsePage, RoleDeleted, RoleSet, SelfTest,
+    ServiceConfig, ServiceConfigured, ServiceMetrics, ServiceSummary, Status, Timeline, TokenCreated, TokenRevoked,
+    TokenState, UpgradeFinished, UpgradeStatus, XdsClient,
 };
 use crate::keys::{KeyPage, KeyStore, Written};
 
@@ -205,7 +205,7 @@ fn lease_responses_reject_damaged_messages() {
     let several = messages!(pb::ListLeasesResponse {
         leases: vec![lease(); 3]
     });
-    fuzz::<ClusterResponse<ResponsePage<Vec<LeaseReport>>>, _>("ListLeasesResponse", several);
+    fuzz::<ClusterResponse<ResponsePage<Vec<LeaseState>>>, _>("ListLeasesResponse", several);
 }
 
 #[test]
@@ -338,7 +338,7 @@ fn cluster_responses_reject_damaged_messages() {
         members: vec![version.clone(); 3]
     });
     fuzz::<ClusterResponse<UpgradeStatus>, _>("GetUpgradeResponse", upgrade);
-    fuzz::<ClusterResponse<UpgradeReport>, _>(
+    fuzz::<ClusterResponse<UpgradeFinished>, _>(
         "FinishUpgradeResponse",
         messages!(cluster::FinishUpgradeResponse {
             feature_level: 1,
@@ -354,11 +354,20 @@ fn cluster_responses_reject_damaged_messages() {
         "RemoveMemberResponse",
         messages!(cluster::RemoveMemberResponse { existed: true }),
     );
-    fuzz::<ClusterResponse<()>, _>("ReplaceMemberResponse", messages!(cluster::ReplaceMemberResponse {}));
+    fuzz::<ClusterResponse<crate::MemberChanged>, _>(
+        "ReplaceMemberResponse",
+        messages!(cluster::ReplaceMemberResponse {}),
+    );
     fuzz::<ClusterResponse<()>, _>("UpdateMemberResponse", messages!(cluster::UpdateMemberResponse {}));
-    fuzz::<ClusterResponse<()>, _>("PromoteMemberResponse", messages!(cluster::PromoteMemberResponse {}));
-    fuzz::<ClusterResponse<()>, _>("DemoteMemberResponse", messages!(cluster::DemoteMemberResponse {}));
-    fuzz::<ClusterResponse<()>, _>("MakeSpareResponse", messages!(cluster::MakeSpareResponse {}));
+    fuzz::<ClusterResponse<crate::MemberChanged>, _>(
+        "PromoteMemberResponse",
+        messages!(cluster::PromoteMemberResponse {}),
+    );
+    fuzz::<ClusterResponse<crate::MemberChanged>, _>(
+        "DemoteMemberResponse",
+        messages!(cluster::DemoteMemberResponse {}),
+    );
+    fuzz::<ClusterResponse<crate::MemberChanged>, _>("MakeSpareResponse", messages!(cluster::MakeSpareResponse {}));
     let transferred = messages!(cluster::TransferLeaderResponse { leader_id: 7 });
     fuzz::<ClusterResponse<LeaderTransferred>, _>("TransferLeaderResponse", transferred);
 }

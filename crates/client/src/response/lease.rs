@@ -33,14 +33,6 @@ pub struct LeaseState {
     pub renewed_ago: Option<Duration>,
     /// The time until it lapses unless it is renewed, if the member that responded knows it. Absent if it has lapsed.
     pub remaining: Option<Duration>,
-}
-
-/// A lease with its kind and its locks.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct LeaseReport {
-    /// The lease.
-    pub state: LeaseState,
     /// Whether it is a strict lease, which holds locks instead of instances.
     pub strict: bool,
     /// The number of its locks.
@@ -135,55 +127,25 @@ impl TryFrom<pb::Renewed> for Renewed {
     }
 }
 
-impl TryFrom<pb::GetLeaseResponse> for ClusterResponse<LeaseReport> {
+impl TryFrom<pb::GetLeaseResponse> for ClusterResponse<LeaseState> {
     type Error = InvalidField;
 
     fn try_from(message: pb::GetLeaseResponse) -> Result<Self, InvalidField> {
         let lease = message
             .lease
             .ok_or_else(|| InvalidField::missing("lease", "the lease"))?;
-        let report = LeaseReport::try_from(lease).map_err(|error| error.within("lease"))?;
-        Self::new(message.header, report)
+        let state = LeaseState::try_from(lease).map_err(|error| error.within("lease"))?;
+        Self::new(message.header, state)
     }
 }
 
-impl TryFrom<pb::GetLeaseResponse> for ClusterResponse<LeaseState> {
-    type Error = InvalidField;
-
-    fn try_from(message: pb::GetLeaseResponse) -> Result<Self, InvalidField> {
-        Ok(ClusterResponse::<LeaseReport>::try_from(message)?.map(|report| report.state))
-    }
-}
-
-impl TryFrom<pb::ListLeasesResponse> for ClusterResponse<super::ResponsePage<Vec<LeaseReport>>> {
+impl TryFrom<pb::ListLeasesResponse> for ClusterResponse<super::ResponsePage<Vec<LeaseState>>> {
     type Error = InvalidField;
 
     fn try_from(message: pb::ListLeasesResponse) -> Result<Self, InvalidField> {
         let items = parse_list("leases", message.leases)?;
         let next_page_token = message.next_page_token;
         Self::new(message.header, super::ResponsePage { items, next_page_token })
-    }
-}
-
-impl TryFrom<pb::Lease> for LeaseReport {
-    type Error = InvalidField;
-
-    fn try_from(message: pb::Lease) -> Result<Self, InvalidField> {
-        let (strict, locks, never_lapses) = (message.strict, message.locks, message.never_lapses);
-        let unguarded = message.unguarded;
-        let token = match message.token_id.as_str() {
-            "" => None,
-            id => Some(id.parse().field("token_id")?),
-        };
-        let state = message.try_into()?;
-        Ok(Self {
-            state,
-            strict,
-            locks,
-            never_lapses,
-            unguarded,
-            token,
-        })
     }
 }
 
@@ -195,7 +157,16 @@ impl TryFrom<pb::Lease> for LeaseState {
             "" => None,
             owner => Some(owner.parse().field("owner")?),
         };
+        let token = match message.token_id.as_str() {
+            "" => None,
+            id => Some(id.parse().field("token_id")?),
+        };
         Ok(Self {
+            token,
+            strict: message.strict,
+            locks: message.locks,
+            never_lapses: message.never_lapses,
+            unguarded: message.unguarded,
             lease: Lease {
                 id: LeaseId::new(message.id),
                 owner,

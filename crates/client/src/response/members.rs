@@ -19,21 +19,13 @@ pub struct MemberList {
     pub last_log_index: LogIndex,
     /// Whether a change of the voters is in progress. The leader completes it.
     pub changing: bool,
-}
-
-/// The members as the leader sees them, with their names and details.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct MemberReport {
-    /// The members.
-    pub list: MemberList,
-    /// Their names.
+    /// The names of the members.
     pub names: MemberNames,
     /// Their details.
     pub details: BTreeMap<MemberId, MemberDetails>,
 }
 
-/// The properties of a member that versions from 0.4.0 report.
+/// Further properties of a member.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MemberDetails {
@@ -41,7 +33,7 @@ pub struct MemberDetails {
     pub zone: Option<ZoneName>,
     /// Whether it is a learner that takes the vote of a silent voter.
     pub spare: bool,
-    /// Present in a [`MemberReport`] while the member responds and is far behind the leader.
+    /// Present in a [`MemberList`] while the member responds and is far behind the leader.
     pub catch_up: Option<CatchUp>,
 }
 
@@ -67,12 +59,9 @@ pub struct ZoneSurvival {
     pub survives: Option<bool>,
 }
 
-/// The result of a change of the members, with its warnings.
+/// The result of changing the role of a member, or of replacing it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct ChangeReport<T> {
-    /// The result.
-    pub result: T,
+pub struct MemberChanged {
     /// For people: how the change has lowered the tolerance of failures, such as the loss of a zone.
     pub warnings: Vec<String>,
 }
@@ -88,17 +77,21 @@ pub enum TargetRole {
 }
 
 /// The result of adding a member.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberAdded {
     /// The id that is reserved for it.
     pub member_id: MemberId,
+    /// See [`MemberChanged`].
+    pub warnings: Vec<String>,
 }
 
 /// The result of removing a member.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberRemoved {
     /// Whether it was a member when the cluster received the request.
     pub existed: bool,
+    /// See [`MemberChanged`].
+    pub warnings: Vec<String>,
 }
 
 /// The result of transferring leadership.
@@ -155,7 +148,6 @@ impl TargetRole {
 
     pub(super) fn parse(number: i32) -> Result<Self, InvalidField> {
         match pb::Calling::try_from(number) {
-            // Members of versions without this field do not send it.
             Ok(pb::Calling::Unspecified | pb::Calling::Voter) => Ok(Self::Voter),
             Ok(pb::Calling::Learner) => Ok(Self::Learner),
             Err(_) => Err(parse::unknown_value("calling", number)),
@@ -177,6 +169,8 @@ impl TryFrom<pb::ListMembersResponse> for ClusterResponse<MemberList> {
 
     fn try_from(message: pb::ListMembersResponse) -> Result<Self, InvalidField> {
         let value = MemberList {
+            names: names_of(&message.members),
+            details: details_of(&message.members),
             members: parse::parse_list("members", message.members)?,
             last_log_index: LogIndex::new(message.last_log_index),
             changing: message.changing,
@@ -190,7 +184,8 @@ impl TryFrom<pb::AddMemberResponse> for ClusterResponse<MemberAdded> {
 
     fn try_from(message: pb::AddMemberResponse) -> Result<Self, InvalidField> {
         let member_id = message.member_id.try_into().field("member_id")?;
-        Self::new(message.header, MemberAdded { member_id })
+        let warnings = message.warnings;
+        Self::new(message.header, MemberAdded { member_id, warnings })
     }
 }
 
@@ -199,15 +194,8 @@ impl TryFrom<pb::RemoveMemberResponse> for ClusterResponse<MemberRemoved> {
 
     fn try_from(message: pb::RemoveMemberResponse) -> Result<Self, InvalidField> {
         let existed = message.existed;
-        Self::new(message.header, MemberRemoved { existed })
-    }
-}
-
-impl TryFrom<pb::ReplaceMemberResponse> for ClusterResponse<()> {
-    type Error = InvalidField;
-
-    fn try_from(message: pb::ReplaceMemberResponse) -> Result<Self, InvalidField> {
-        Self::new(message.header, ())
+        let warnings = message.warnings;
+        Self::new(message.header, MemberRemoved { existed, warnings })
     }
 }
 
@@ -227,30 +215,6 @@ impl TryFrom<pb::UpdateMemberResponse> for ClusterResponse<()> {
     }
 }
 
-impl TryFrom<pb::PromoteMemberResponse> for ClusterResponse<()> {
-    type Error = InvalidField;
-
-    fn try_from(message: pb::PromoteMemberResponse) -> Result<Self, InvalidField> {
-        Self::new(message.header, ())
-    }
-}
-
-impl TryFrom<pb::DemoteMemberResponse> for ClusterResponse<()> {
-    type Error = InvalidField;
-
-    fn try_from(message: pb::DemoteMemberResponse) -> Result<Self, InvalidField> {
-        Self::new(message.header, ())
-    }
-}
-
-impl TryFrom<pb::MakeSpareResponse> for ClusterResponse<()> {
-    type Error = InvalidField;
-
-    fn try_from(message: pb::MakeSpareResponse) -> Result<Self, InvalidField> {
-        Self::new(message.header, ())
-    }
-}
-
 impl TryFrom<pb::TransferLeaderResponse> for ClusterResponse<LeaderTransferred> {
     type Error = InvalidField;
 
@@ -260,33 +224,22 @@ impl TryFrom<pb::TransferLeaderResponse> for ClusterResponse<LeaderTransferred> 
     }
 }
 
-impl TryFrom<pb::ListMembersResponse> for ClusterResponse<MemberReport> {
-    type Error = InvalidField;
-
-    fn try_from(message: pb::ListMembersResponse) -> Result<Self, InvalidField> {
-        let (names, details) = (names_of(&message.members), details_of(&message.members));
-        let response = ClusterResponse::<MemberList>::try_from(message)?;
-        Ok(response.map(|list| MemberReport { list, names, details }))
-    }
-}
-
-macro_rules! change_report {
-    ($message:ty, $result:ty) => {
-        impl TryFrom<$message> for ClusterResponse<ChangeReport<$result>> {
+macro_rules! member_changed {
+    ($($message:ty),+) => {$(
+        impl TryFrom<$message> for ClusterResponse<MemberChanged> {
             type Error = InvalidField;
 
-            fn try_from(mut message: $message) -> Result<Self, InvalidField> {
-                let warnings = std::mem::take(&mut message.warnings);
-                let response = ClusterResponse::<$result>::try_from(message)?;
-                Ok(response.map(|result| ChangeReport { result, warnings }))
+            fn try_from(message: $message) -> Result<Self, InvalidField> {
+                let warnings = message.warnings;
+                Self::new(message.header, MemberChanged { warnings })
             }
         }
-    };
+    )+};
 }
 
-change_report!(pb::AddMemberResponse, MemberAdded);
-change_report!(pb::RemoveMemberResponse, MemberRemoved);
-change_report!(pb::ReplaceMemberResponse, ());
-change_report!(pb::PromoteMemberResponse, ());
-change_report!(pb::DemoteMemberResponse, ());
-change_report!(pb::MakeSpareResponse, ());
+member_changed!(
+    pb::ReplaceMemberResponse,
+    pb::PromoteMemberResponse,
+    pb::DemoteMemberResponse,
+    pb::MakeSpareResponse
+);

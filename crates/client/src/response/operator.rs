@@ -74,24 +74,6 @@ pub struct OverrideCleared {
     pub propagation: Option<Propagation>,
 }
 
-/// The settings of a service.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct SettingsState {
-    /// The settings in effect, defaults included.
-    pub settings: ServiceSettings,
-    /// Whether any setting differs from its default.
-    pub customized: bool,
-}
-
-/// The result of changing the settings of a service.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct SettingsSet {
-    /// The settings after the change.
-    pub settings: ServiceSettings,
-    /// Whether anything changed.
-    pub changed: bool,
-}
-
 /// The settings of a service, with its minimum of available instances.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]

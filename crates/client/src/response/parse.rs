@@ -12,7 +12,7 @@ use quorate_proto::{
 use super::{
     CheckReported, ClusterResponse, Deregistered, Header, InstanceUpdated, Instances, Leader, LeaseStatus, Member,
     NamespaceSummary, Problem, ProcessStatus, RegisterChange, Registered, Role, ServiceSummary, SilentMember, Status,
-    StatusReport, TargetRole, Verdict, ZoneSurvival,
+    TargetRole, Verdict, ZoneSurvival,
     members::{details_of, names_of},
 };
 
@@ -226,42 +226,18 @@ impl TryFrom<pb::FindInstancesResponse> for ClusterResponse<ResponsePage<Vec<Res
     }
 }
 
-impl TryFrom<cluster_pb::StatusResponse> for ClusterResponse<StatusReport> {
-    type Error = InvalidField;
-
-    fn try_from(mut message: cluster_pb::StatusResponse) -> Result<Self, InvalidField> {
-        let verdict = Verdict::from_name(&message.verdict);
-        let problems = message.problems.drain(..).map(Problem::from).collect();
-        let zones = message.zones.iter().filter_map(ZoneSurvival::parse).collect();
-        let (names, details) = (names_of(&message.members), details_of(&message.members));
-        let is_hidden = message.details_hidden;
-        let backup_age = message.backup_age_ms.map(Duration::from_millis);
-        let ClusterResponse { header, value: status } = ClusterResponse::<Status>::try_from(message)?;
-        // Version 0.2.0 has no flag. Access is enforced by log entries, so an empty log means that it hides the log.
-        let is_enforced = status
-            .security
-            .as_ref()
-            .is_some_and(|security| security.access_enforced);
-        let has_details = !(is_hidden || (is_enforced && status.applied_index == LogIndex::ZERO));
-        let value = StatusReport {
-            status,
-            names,
-            has_details,
-            verdict,
-            problems,
-            details,
-            zones,
-            backup_age,
-        };
-        Ok(Self { header, value })
-    }
-}
-
 impl TryFrom<cluster_pb::StatusResponse> for ClusterResponse<Status> {
     type Error = InvalidField;
 
     fn try_from(message: cluster_pb::StatusResponse) -> Result<Self, InvalidField> {
         let value = Status {
+            names: names_of(&message.members),
+            details: details_of(&message.members),
+            has_details: !message.details_hidden,
+            verdict: Verdict::from_name(&message.verdict),
+            problems: message.problems.into_iter().map(Problem::from).collect(),
+            zones: message.zones.iter().filter_map(ZoneSurvival::parse).collect(),
+            backup_age: message.backup_age_ms.map(Duration::from_millis),
             role: role(message.role)?,
             version: message.version,
             ready: message.ready,

@@ -37,20 +37,12 @@ pub struct MemberVersion {
 }
 
 /// The result of finishing an upgrade.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UpgradeFinished {
     /// The feature level of the cluster after the request.
     pub level: FeatureLevel,
     /// Whether the request raised it.
     pub changed: bool,
-}
-
-/// The result of finishing an upgrade, with its effect on tokens.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct UpgradeReport {
-    /// The result.
-    pub finished: UpgradeFinished,
     /// The tokens that could save snapshots before feature level 3. They still can, and so read all keys.
     pub backup_tokens: Vec<TokenId>,
 }
@@ -92,24 +84,12 @@ impl TryFrom<pb::FinishUpgradeResponse> for ClusterResponse<UpgradeFinished> {
     type Error = InvalidField;
 
     fn try_from(message: pb::FinishUpgradeResponse) -> Result<Self, InvalidField> {
+        let ids: Result<_, InvalidValue> = message.backup_token_ids.iter().map(|id| id.parse()).collect();
         let value = UpgradeFinished {
+            backup_tokens: ids.field("backup_token_ids")?,
             level: level(message.feature_level),
             changed: message.changed,
         };
         Self::new(message.header, value)
-    }
-}
-
-impl TryFrom<pb::FinishUpgradeResponse> for ClusterResponse<UpgradeReport> {
-    type Error = InvalidField;
-
-    fn try_from(message: pb::FinishUpgradeResponse) -> Result<Self, InvalidField> {
-        let ids: Result<_, InvalidValue> = message.backup_token_ids.iter().map(|id| id.parse()).collect();
-        let backup_tokens = ids.field("backup_token_ids")?;
-        let response = ClusterResponse::<UpgradeFinished>::try_from(message)?;
-        Ok(response.map(|finished| UpgradeReport {
-            finished,
-            backup_tokens,
-        }))
     }
 }

@@ -75,6 +75,14 @@ pub enum ChangeError {
 /// The raft node could not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
+    /// An older member runs below the feature level that this version serves.
+    #[error("cannot start beside the member at {address}: {problem}")]
+    OutdatedCluster {
+        /// Its peer address.
+        address: MemberAddress,
+        /// The cause, and what to do.
+        problem: String,
+    },
     /// The configured timing is inconsistent.
     #[error(
         "the raft timing is inconsistent ({0}): correct heartbeat_ms, election_timeout_min_ms and \

@@ -51,7 +51,7 @@ pub use meters::Measurements;
 pub use network::{
     Addresses, Applicant, BootstrapProgress, BoxIo, CallerHandler, CallerQuery, CallerRecord, CallerRecords,
     CallingMember, Connector, Io, JoinError, JoinHandler, LastRenewal, MemberList, MemberOutcome, MemberRequest,
-    MembershipHandler, MissingRecords, NodeReport, Observation, PeerRequestError, PropagationHandler, PropagationQuery,
+    MembershipHandler, NodeReport, Observation, PeerRequestError, PropagationHandler, PropagationQuery,
     PropagationStatus, ProposedCommand, RenewalError, RenewalHandler, RenewalReplication, RenewalSnapshot,
     RenewalTable, ReplicationOutcome, TokenReport, identify, identify_all, peer_routes, request_join,
     request_removal_status, resolve_all, starting_routes,

@@ -11,7 +11,7 @@ use openraft::{
     EntryPayload,
     storage::{LogState, RaftLogReader as _, RaftLogStorage as _},
 };
-use quorate_model::{Identity, MemberAddress, MemberLabel};
+use quorate_model::{FeatureLevel, Identity, MemberAddress, MemberLabel};
 use tokio::time::timeout;
 
 use crate::{
@@ -28,6 +28,9 @@ use crate::{
 /// write waits up to this long.
 const RECALL_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// How long a member may take to report its version.
+const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Entries per page of the search for the last membership.
 const PAGE_ENTRIES: u64 = 1_024;
 
@@ -38,6 +41,17 @@ struct Stored {
     /// The term of its vote.
     term: u64,
     members: BTreeMap<u64, MemberInfo>,
+}
+
+/// Runs before raft, so that this member never campaigns against older members.
+async fn refuse_outdated_cluster(stored: &Stored, connector: &Arc<dyn Connector>) -> Result<(), StartError> {
+    let addresses: Vec<_> = stored.members.values().map(|info| info.peer_address.clone()).collect();
+    for (address, report) in identify_all(connector, &addresses, IDENTIFY_TIMEOUT).await {
+        if let Some(problem) = report.ok().and_then(|report| report.outdated_cluster()) {
+            return Err(StartError::OutdatedCluster { address, problem });
+        }
+    }
+    Ok(())
 }
 
 /// Checks with the other members whether this member has lost entries, and whether another process runs with the same
@@ -51,6 +65,9 @@ pub(crate) async fn check(
 ) -> Result<(), StartError> {
     let unreadable = |error: io::Error| StartError::Storage(error.to_string());
     let stored = Stored::read(log, snapshots).await.map_err(unreadable)?;
+    if log.log().feature_level() < FeatureLevel::SERVED {
+        refuse_outdated_cluster(&stored, connector).await?;
+    }
     // Addresses at which another process with the same data may run.
     let recorded = stored
         .members

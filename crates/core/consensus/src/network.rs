@@ -29,7 +29,7 @@ mod timeline;
 mod warm;
 mod wire;
 
-pub use callers::{CallerHandler, CallerQuery, CallerRecord, CallerRecords, MissingRecords, Observation, TokenReport};
+pub use callers::{CallerHandler, CallerQuery, CallerRecord, CallerRecords, Observation, TokenReport};
 pub use channel::Connector;
 pub(crate) use client::PeerNetwork;
 pub use dns::{DnsNameRange, DnsNames, DnsQueries, DnsQuery, DnsRequest, DnsResponse, with_dns_service};

@@ -9,7 +9,7 @@ use openraft::{
     EntryPayload, OptionalSend,
     storage::{IOFlushed, LogState, RaftLogStorage},
 };
-use quorate_model::FeatureLevel;
+use quorate_model::old_rules;
 use quorate_state::applied_entry::LeaderCause;
 use quorate_storage::EntryCodec as _;
 
@@ -73,7 +73,7 @@ impl StampingLog {
 
     fn is_stamping(&self) -> bool {
         // The level of the data directory is known before the log is applied again.
-        self.log.log().feature_level() >= FeatureLevel::TIMELINE && self.is_proposer()
+        self.log.log().feature_level() >= old_rules::TIMELINE && self.is_proposer()
     }
 
     fn stamp(&mut self, entries: &mut [Entry]) {

@@ -4,9 +4,7 @@ use std::{fmt, time::Duration};
 
 use bytes::Bytes;
 use openraft::{EntryPayload, alias, entry::RaftPayload, impls};
-use quorate_model::{
-    FeatureLevel, Leadership, LogTime, MemberAddress, MemberId, MemberLabel, MemberName, Revision, Term, ZoneName,
-};
+use quorate_model::{Leadership, LogTime, MemberAddress, MemberId, MemberLabel, MemberName, Revision, Term, ZoneName};
 use quorate_state::Outcome;
 
 use crate::causes::Cause;
@@ -203,13 +201,6 @@ impl MemberInfo {
     /// Returns the label of the member `id` for messages.
     pub fn label(&self, id: u64) -> MemberLabel {
         MemberLabel::new(id, self.name.as_ref())
-    }
-
-    /// Returns the lowest feature level at which the addresses of this member can be part of the membership.
-    pub fn required_level(&self) -> FeatureLevel {
-        self.peer_address
-            .required_level()
-            .max(self.client_address.required_level())
     }
 }
 

@@ -145,7 +145,7 @@ impl Checks {
         self.all_options().get(index).unwrap_or_else(|| CheckOptions::none())
     }
 
-    /// Whether a check has options, which need [`FeatureLevel::ATOMIC`](crate::FeatureLevel::ATOMIC).
+    /// Whether a check has options, which need feature level 3.
     pub fn has_options(&self) -> bool {
         !self.all_options().is_empty()
     }

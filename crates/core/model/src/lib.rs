@@ -9,7 +9,6 @@ mod address;
 mod change;
 mod check;
 mod counters;
-mod deprecated;
 mod duration_histogram;
 mod effective_state;
 mod endpoint;
@@ -30,6 +29,7 @@ mod member_address;
 mod member_name;
 mod member_url;
 mod names;
+pub mod old_rules;
 mod origin;
 mod override_target;
 mod overrides;
@@ -73,8 +73,6 @@ pub use check::{
 };
 pub use clock::Clock;
 pub use counters::{Counter, CounterValue, Counters};
-#[expect(deprecated, reason = "exports the old names themselves")]
-pub use deprecated::{Anew, DoorAddress, EndpointPlace, Found, Standing, Watched, assigned};
 pub use duration_histogram::{DurationCounts, DurationHistogram};
 pub use effective_state::{Availability, DrainTime, EffectiveState, Health, Liveness, Weight};
 pub use endpoint::{Endpoint, Endpoints, Port};

@@ -182,14 +182,6 @@ pub const RETAINED_OUTCOMES_PER_LEASE_MAX: usize = 32_768;
 /// of the least recently used lease are evicted.
 pub const RETAINED_OUTCOMES_MAX: usize = 1 << 21;
 
-/// Old name of [`RETAINED_OUTCOMES_PER_LEASE_MAX`].
-#[deprecated(note = "renamed to `RETAINED_OUTCOMES_PER_LEASE_MAX`")]
-pub const KEPT_OUTCOMES_PER_LEASE_MAX: usize = RETAINED_OUTCOMES_PER_LEASE_MAX;
-
-/// Old name of [`RETAINED_OUTCOMES_MAX`].
-#[deprecated(note = "renamed to `RETAINED_OUTCOMES_MAX`")]
-pub const KEPT_OUTCOMES_MAX: usize = RETAINED_OUTCOMES_MAX;
-
 /// Maximum number of entries of a page of a list, and the default. With entries of common size, a page stays far below
 /// the largest message.
 pub const PAGE_SIZE_MAX: usize = 1_000;

@@ -4,7 +4,7 @@ use std::{fmt, net::SocketAddr, num::NonZeroU16, str::FromStr};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Address, FeatureLevel, InvalidValue, Port};
+use crate::{Address, InvalidValue, Port};
 
 /// The address of a member's peer or client listener: `host:port`, or `[address]:port` for IPv6.
 ///
@@ -90,11 +90,6 @@ impl MemberAddress {
             host_from(host).map_err(with_reason)?,
             port.parse().map_err(with_reason)?,
         ))
-    }
-
-    /// The lowest feature level at which the address can be stored: that of its host.
-    pub fn required_level(&self) -> FeatureLevel {
-        self.host.required_level()
     }
 
     /// IP address or host name of the member.

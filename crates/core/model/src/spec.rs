@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::{
     Address, Checks, Endpoints, FeatureLevel, Incarnation, InvalidValue, Metadata, Origin, Owner, RegionName, Tags,
-    Version, Weight, ZoneName, limits, names::share_optional,
+    Version, Weight, ZoneName, limits, names::share_optional, old_rules,
 };
 
 /// Size of the fields that every spec has, rounded up: weight, incarnation, and the lengths of the collections.
@@ -268,8 +268,8 @@ impl InstanceSpec {
             .checks()
             .iter()
             .filter_map(|check| check.probe.tls()?.server_name.as_ref());
-        let options = self.checks().has_options().then_some(FeatureLevel::ATOMIC);
-        let size = self.is_large().then_some(FeatureLevel::LARGE_INSTANCES);
+        let options = self.checks().has_options().then_some(old_rules::ATOMIC);
+        let size = self.is_large().then_some(old_rules::LARGE_INSTANCES);
         let levels = server_names.map(Address::required_level).chain(options).chain(size);
         levels.fold(self.endpoints.required_level(), FeatureLevel::max)
     }
@@ -334,7 +334,7 @@ impl InstancePatch {
     /// The lowest feature level at which the patch can be applied.
     pub fn required_level(&self) -> FeatureLevel {
         if self.tags.as_ref().is_some_and(Tags::is_large) || self.metadata.as_ref().is_some_and(Metadata::is_large) {
-            return FeatureLevel::LARGE_INSTANCES;
+            return old_rules::LARGE_INSTANCES;
         }
         self.endpoints.as_ref().map_or_default(Endpoints::required_level)
     }

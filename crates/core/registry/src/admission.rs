@@ -10,7 +10,7 @@ mod window;
 use std::{fmt::Display, sync::Arc};
 
 use bytes::Bytes;
-use quorate_model::{FeatureLevel, InstanceSpec, keys::limits::TRANSACTION_LEN_MAX};
+use quorate_model::{InstanceSpec, keys::limits::TRANSACTION_LEN_MAX};
 use quorate_state::{Authorization, Command, Rejection, State};
 use tokio::{
     sync::watch,
@@ -53,14 +53,14 @@ impl Gate {
         }
     }
 
-    /// Admits a write that consists of one command. A heavy command, or a command with a high assumed cost, needs no
+    /// Admits a write that consists of one command. A heavy command needs no
     /// permit: few are in flight, and a backlog would keep the permits from light commands.
     pub(crate) async fn admit(
         &self,
         cost: &Cost,
         deadline: &Deadline,
     ) -> Result<(Option<Permit>, Arc<Reservation>), Error> {
-        let permit = if self.budget.is_light(cost) && !(cost.is_assumed && Budget::limits_possible(cost)) {
+        let permit = if self.budget.is_light(cost) {
             Some(self.enter(cost, deadline).await?)
         } else {
             None
@@ -112,14 +112,11 @@ impl Gate {
         access: Authorization,
         view: &State,
     ) -> Result<(Bytes, Cost), Error> {
-        let (fan_out, is_checked) = (view.fan_out(command), view.feature_level() >= FeatureLevel::TRAFFIC);
-        let fan_out_max = fan_out.filter(|_| is_checked).map(fan_out::with_tolerance);
+        let fan_out = view.fan_out(command);
+        let fan_out_max = fan_out.map(fan_out::with_tolerance);
         let bytes = self.encode(command, Authorization { fan_out_max, ..access })?;
-        let counted = fan_out.unwrap_or_default().possible_time();
-        let assumed = (!is_checked).then(|| fan_out::assumed_time(command, view));
         let cost = Cost {
-            possible: counted.max(assumed.unwrap_or_default()),
-            is_assumed: assumed.is_some_and(|it| it > counted),
+            possible: fan_out.unwrap_or_default().possible_time(),
             ..Cost::of(caller, command, bytes.len(), view)
         };
         Ok((bytes, cost))

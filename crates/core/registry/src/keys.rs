@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
 use quorate_model::{
-    Consistency, FeatureLevel, PageRequest, RequestKey, Revision,
+    Consistency, PageRequest, RequestKey, Revision,
     keys::{
         GrowthByQuota, HistoryDepth, Key, KeyAction, KeyEntry, KeyName, KeyPermission, KeyScope, KeySelection,
         KeyVersion, PackedEntry, StoreSize, TransactionParts,
@@ -286,7 +286,6 @@ impl CallerRegistry {
         query: impl FnOnce(&State, &Grants) -> Result<T, KeyRejection>,
     ) -> Result<WithHeader<T>, Error> {
         let deadline = self.shared.deadline(time_left);
-        self.check_level(FeatureLevel::KEYS, &deadline).await?;
         if let KeySelection::At(revision) = selection {
             let reached = Consistency::AtLeast { epoch: None, revision };
             self.shared.reader.read(reached, &deadline).await?;

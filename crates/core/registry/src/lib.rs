@@ -88,8 +88,8 @@ pub use membership::{
 pub use propagation::{Cache, Laggard, LaggingSession, OrderlyStop, Propagation};
 pub use quorate_consensus::{
     CallerQuery, DnsNameRange, DnsNames, DnsQueries, DnsQuery, DnsRequest, DnsResponse, Measurements, Member,
-    MemberInfo, MemberList, MemberOutcome, MemberRequest, MemberRole, MissingRecords, Observation, Problem,
-    ProblemKind, Role, SelfTest, SilentMember, TargetRole,
+    MemberInfo, MemberList, MemberOutcome, MemberRequest, MemberRole, Observation, Problem, ProblemKind, Role,
+    SelfTest, SilentMember, TargetRole,
 };
 pub use quorate_state::Sender;
 pub use quorate_tls::TlsMode;

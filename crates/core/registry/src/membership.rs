@@ -34,7 +34,7 @@ use quorate_model::{Clock, MemberId};
 use quorate_state::applied_entry::Author;
 use tokio::sync::{Mutex, watch};
 
-use crate::{Error, Tasks, backoff::LEADER_RETRY, deadline::Deadline, read::Reader, route::Route};
+use crate::{Error, TaskPolicy, Tasks, backoff::LEADER_RETRY, deadline::Deadline, read::Reader, route::Route};
 use attempts::{Attempts, NextStep};
 use leader_term::LeaderTerm;
 
@@ -57,6 +57,8 @@ pub(crate) struct Membership {
     removed: watch::Sender<bool>,
     /// At most one problem for each spare, and one for a blocked exchange.
     spare_problems: watch::Sender<Vec<Problem>>,
+    /// Why members keep the cluster below the level that it serves.
+    upgrade_problems: watch::Sender<Vec<String>>,
 }
 
 // === impl Membership ===
@@ -71,7 +73,8 @@ impl Membership {
             change_lock: Arc::default(),
             leader_term: Arc::default(),
             removed: watch::Sender::new(false),
-            spare_problems: watch::Sender::new(Vec::new()),
+            spare_problems: watch::Sender::default(),
+            upgrade_problems: watch::Sender::default(),
         }
     }
 
@@ -79,6 +82,7 @@ impl Membership {
     /// zones. On every member, they locate members that do not respond, and check whether this member was removed.
     pub(crate) fn start(&self, reader: Reader<Consensus>, replace_after: Duration, tasks: &Tasks) {
         spares::start(self.clone(), replace_after, tasks);
+        tasks.spawn("upgrade", TaskPolicy::Expendable, self.clone().raise_to_served_level());
         promoter::start(self.clone(), tasks);
         crate::status::zones::start(self.consensus.clone(), tasks);
         addresses::start(self.clone(), tasks);

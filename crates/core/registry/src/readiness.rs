@@ -11,6 +11,7 @@ use std::{
 };
 
 use quorate_model::Clock;
+use quorate_state::State;
 use tokio::{
     sync::{mpsc, oneshot, watch},
     time::timeout,
@@ -42,7 +43,7 @@ pub(crate) struct Readiness {
     index: Option<mpsc::Sender<Preparation>>,
     is_preparing: Arc<AtomicBool>,
     /// A member is not ready while this policy keeps it from serving.
-    pub(crate) access_policy: AccessPolicy,
+    access_policy: AccessPolicy,
 }
 
 // === impl Readiness ===
@@ -54,6 +55,11 @@ impl Readiness {
             index: Some(index),
             ..Self::default()
         }
+    }
+
+    /// Whether this member may serve clients in this state.
+    pub(crate) fn may_serve(&self, state: &State) -> bool {
+        !state.needs_upgrade() && self.access_policy.obstacle(state).is_none()
     }
 
     pub(crate) fn is_ready(&self) -> bool {

@@ -6,6 +6,7 @@ use imbl::{OrdMap, OrdSet};
 use quorate_model::{
     FeatureLevel, Revision, Role, RoleName, Token, TokenHash, TokenId,
     limits::{ROLES_MAX, TOKENS_MAX},
+    old_rules,
 };
 
 use crate::{Command, FanOut, Limit, Rejection, Requirement, teams::Teams};
@@ -28,7 +29,7 @@ use crate::{Command, FanOut, Limit, Rejection, Requirement, teams::Teams};
 /// 4. A rejected command had no effect. The member checks the permissions again, against a newer view.
 ///
 /// The use of a lease also depends on the lease, which may be granted or change after the check. From
-/// [`FeatureLevel::SENDERS`] on, a command therefore names its [`Sender`], and the state machine checks the leases again.
+/// feature level 3 on, a command therefore names its [`Sender`], and the state machine checks the leases again.
 /// If the sender may not use one of them, or is missing while access is enforced, the command is rejected in the same
 /// way.
 ///
@@ -52,11 +53,11 @@ pub struct Access {
 pub struct Authorization {
     /// The revision of the access rules that allowed the command, see [`Access::authorization`].
     pub rules: Option<Revision>,
-    /// The caller, if it has a valid token and the cluster uses [`FeatureLevel::SENDERS`].
+    /// The caller, if it has a valid token and the cluster uses feature level 3.
     pub sender: Option<Sender>,
-    /// The address of the caller, if the cluster uses [`FeatureLevel::TIMELINE`]. It affects no outcome.
+    /// The address of the caller, if the cluster uses feature level 4. It affects no outcome.
     pub address: Option<IpAddr>,
-    /// The largest fan-out with which the command is applied, if the cluster uses [`FeatureLevel::TRAFFIC`].
+    /// The largest fan-out with which the command is applied, if the cluster uses feature level 4.
     pub fan_out_max: Option<FanOut>,
 }
 
@@ -121,7 +122,7 @@ impl Access {
     ) -> Result<(), Rejection> {
         let Authorization { rules, sender, .. } = authorization;
         let is_outdated = rules.is_some_and(|revision| revision < self.enforcement.narrowed_at);
-        let is_incomplete = rules.is_none() || (sender.is_none() && level >= FeatureLevel::SENDERS);
+        let is_incomplete = rules.is_none() || (sender.is_none() && level >= old_rules::SENDERS);
         let is_unchecked =
             is_incomplete && self.is_enforced() && command.properties().requirement != Requirement::Member;
         if is_outdated || is_unchecked {

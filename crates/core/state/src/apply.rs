@@ -24,7 +24,7 @@ mod lease_rules;
 mod minimum_rules;
 mod pass_time;
 mod quota_rules;
-mod raise_feature_level;
+pub(crate) mod raise_feature_level;
 mod raise_guard;
 pub(crate) mod record_use;
 mod register;

@@ -53,7 +53,7 @@ pub struct KeyStore {
     /// The gaps of each [`GapKind`].
     lost: Gaps,
     skipped: Gaps,
-    /// Whether the rules of [`FeatureLevel::UNDO`](quorate_model::FeatureLevel::UNDO) apply.
+    /// Whether the rules of feature level 4 apply.
     isolates_prefixes: bool,
     teams: eviction::CachedTeams,
     boundaries: Boundaries,

@@ -2,7 +2,7 @@
 
 use quorate_model::{
     Availability, CheckName, CheckOutput, DrainTime, FeatureLevel, Generation, InstanceKey, InstancePatch,
-    InstanceSpec, LeaseId, Lifetime, Permission, ServiceAction, Takeover, Verdict,
+    InstanceSpec, LeaseId, Lifetime, Permission, ServiceAction, Takeover, Verdict, old_rules,
 };
 
 use crate::{Exemption, format};
@@ -104,26 +104,6 @@ impl Mutation {
         )
     }
 
-    /// The same mutation for a feature level that has no minimums, and so no exemptions.
-    #[must_use]
-    pub fn without_exemption(self) -> Self {
-        let Self::ForceAvailability {
-            key,
-            availability,
-            drain,
-            ..
-        } = self
-        else {
-            return self;
-        };
-        Self::SetAvailability {
-            key,
-            availability,
-            drain,
-            generation: None,
-        }
-    }
-
     /// The permission that its sender needs.
     pub fn permission(&self) -> Permission {
         let action = match self {
@@ -154,7 +134,7 @@ impl Mutation {
             Self::Register { spec, .. } => spec.required_level(),
             Self::Update { patch, .. } => patch.required_level(),
             Self::Deregister { .. } | Self::SetAvailability { .. } | Self::ReportCheck { .. } => FeatureLevel::ZERO,
-            Self::ForceAvailability { .. } => FeatureLevel::GOVERNANCE,
+            Self::ForceAvailability { .. } => old_rules::GOVERNANCE,
         };
         content.max(self.key().id.required_level())
     }

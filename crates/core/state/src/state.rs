@@ -24,7 +24,7 @@ use std::ops::Range;
 use imbl::{OrdMap, OrdSet};
 use quorate_model::{
     ClusterId, Epoch, FeatureLevel, InstanceKey, LogIndex, LogTime, MemberId, MinAvailable, Revision, ServiceKey,
-    ServiceSettings, StateHash, TokenId, envelope::DecodeError,
+    ServiceSettings, StateHash, TokenId, envelope::DecodeError, old_rules,
 };
 
 use crate::{
@@ -183,7 +183,7 @@ impl State {
         self.apply_from(at, command, None)
     }
 
-    /// The same for a command that may name its sender. Below [`FeatureLevel::SENDERS`], the sender has no effect.
+    /// The same for a command that may name its sender. Below feature level 3, the sender has no effect.
     pub fn apply_from(
         &mut self,
         at: EntryPosition,
@@ -203,9 +203,9 @@ impl State {
         sender: Option<Sender>,
     ) -> (Outcome, Vec<Event>) {
         self.begin_entry(at);
-        let sender = sender.filter(|_| self.feature_level >= FeatureLevel::SENDERS);
+        let sender = sender.filter(|_| self.feature_level >= old_rules::SENDERS);
         self.sender_token = match sender {
-            Some(Sender::Token(id)) if self.feature_level >= FeatureLevel::TOKEN_SHARES => Some(id),
+            Some(Sender::Token(id)) if self.feature_level >= old_rules::TOKEN_SHARES => Some(id),
             Some(Sender::Token(_) | Sender::Administrator) | None => None,
         };
         let applied = apply::dispatch(self, at.leadership, command, sender);
@@ -278,6 +278,18 @@ impl State {
         self.wall_ms = 0;
         self.set_last_backup(None);
         self.break_all_locks();
+        self
+    }
+
+    /// Whether the cluster is below the level at which it serves clients.
+    pub fn needs_upgrade(&self) -> bool {
+        self.feature_level < FeatureLevel::SERVED && self.cluster().is_some()
+    }
+
+    /// Raises a saved state to the level at which a cluster serves clients.
+    #[must_use]
+    pub fn into_upgraded(mut self) -> Self {
+        apply::raise_feature_level::apply(&mut self, Some(FeatureLevel::SERVED));
         self
     }
 

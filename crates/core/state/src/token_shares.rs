@@ -5,7 +5,7 @@
 //! *floor* of `L / 1000`.
 //!
 //! Objects without a token share one count: those of administrators and anonymous callers, and all that were created
-//! below [`FeatureLevel::TOKEN_SHARES`](quorate_model::FeatureLevel::TOKEN_SHARES).
+//! below feature level 4.
 
 use imbl::OrdMap;
 use quorate_model::{TokenId, limits::ORIGINS_MAX, prepared_query::QUERIES_MAX};

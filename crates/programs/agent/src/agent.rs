@@ -1,17 +1,9 @@
 //! Keeps the services of a directory registered.
 
-use std::{
-    io, path,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
+use std::{io, path, sync::Arc, time::Duration};
 
-use futures::{StreamExt as _, stream};
-use quorate_client::Error;
-use quorate_model::{Consistency, InstanceKey, LeaseTtl, Propagate};
+use futures::StreamExt as _;
+use quorate_model::{LeaseTtl, Propagate};
 use quorate_prober::Trust;
 use tokio::{
     sync::watch,
@@ -22,8 +14,8 @@ use tokio::{
 use crate::{
     Directory, Host, exclusion,
     identity::Identity,
-    registrar::{READS_MAX, Registrar, Role},
-    service::{Catalog, file_of, misses_check},
+    registrar::{Registrar, Role},
+    service::Catalog,
     wrapper::STOP_WRITE_TIMEOUT,
 };
 
@@ -47,6 +39,8 @@ pub struct Agent {
     /// The absolute path of the directory.
     identity: path::PathBuf,
     claim: exclusion::Claim,
+    /// The services at the start.
+    catalog: Arc<Catalog>,
 }
 
 /// The way in which an agent stops.
@@ -61,9 +55,12 @@ pub enum Stop {
 // === impl Agent ===
 
 impl Agent {
-    /// Reads the directory for the first time. Fails with `ResourceBusy` if another agent on this host uses it.
+    /// Reads the directory for the first time. Fails if it is invalid, and with `ResourceBusy` if another agent on
+    /// this host uses it.
     pub async fn open(host: Host, mut options: AgentOptions) -> io::Result<Self> {
         options.directory.scan()?;
+        let catalog = read_catalog(&mut options.directory, &host);
+        let catalog = catalog.ok_or_else(|| io::Error::other("nothing was registered: correct the files"))?;
         let identity: path::PathBuf = path::absolute(options.directory.path())?.components().collect();
         let claim = exclusion::claim(&identity, host.log).await?;
         Ok(Self {
@@ -71,6 +68,7 @@ impl Agent {
             options,
             identity,
             claim,
+            catalog,
         })
     }
 
@@ -81,15 +79,13 @@ impl Agent {
             options,
             identity,
             claim: _claim,
+            catalog,
         } = self;
-        let AgentOptions { mut directory, ttl } = options;
+        let AgentOptions { directory, ttl } = options;
         let mut identity = Identity::new(identity);
         let mut registrar: Option<Registrar> = None;
         let work = async {
-            // Errors are also printed while the cluster is down.
-            read_catalog(&mut directory, &host);
-            restore_origins(&mut directory, &host).await;
-            let (sender, catalogs) = watch::channel(read_catalog(&mut directory, &host));
+            let (sender, catalogs) = watch::channel(catalog);
             let register = async {
                 let (mut address, mut lost) = (host.find_address().await, Vec::new());
                 let lease = identity.leases_at(&address, ttl, host.log);
@@ -146,41 +142,16 @@ async fn deregister(registrar: Option<Registrar>, host: &Host) -> Result<(), Str
     denied.map_or(Ok(()), |key| Err(format!("the token may not write {key}")))
 }
 
-/// Gives each id that several files use to the file that its instance names. Waits while the cluster is down.
-async fn restore_origins(directory: &mut Directory, host: &Host) {
-    let client = host.client.with_consistency(Consistency::Linearizable);
-    let is_reported = AtomicBool::new(false);
-    let origin = async |key: InstanceKey| {
-        let client = client.with_namespace(key.namespace.clone());
-        loop {
-            match client.get_instance(&key.service, &key.id).await {
-                // A copy may have stood in for an invalid file.
-                Ok(response) if misses_check(&response.value) => return None,
-                Ok(response) => return Some((key, file_of(response.value.spec())?)),
-                Err(Error::Refused { .. } | Error::AccessDenied { .. }) => return None,
-                Err(_) if is_reported.swap(true, Ordering::Relaxed) => {}
-                Err(error) => (host.log)(&format!("cannot register yet, retrying: {error}")),
-            }
-            sleep(SCAN_INTERVAL).await;
-        }
-    };
-    // The leases are not renewed meanwhile.
-    let reads = stream::iter(directory.contested()).map(origin).buffered(READS_MAX);
-    for (key, file) in Box::pin(reads.collect::<Vec<_>>()).await.into_iter().flatten() {
-        directory.set_origin(key, file);
-    }
-}
-
-/// Also prints the new messages.
-fn read_catalog(directory: &mut Directory, host: &Host) -> Arc<Catalog> {
+/// The services, if the directory is valid. Prints the new messages.
+fn read_catalog(directory: &mut Directory, host: &Host) -> Option<Arc<Catalog>> {
     let (catalog, messages) = directory.catalog_with_new_messages();
     for message in messages {
         (host.log)(&message.to_string());
     }
-    Arc::new(catalog)
+    catalog.map(Arc::new)
 }
 
-/// Sends a catalog after each change of the directory.
+/// Sends a catalog after each change that leaves the directory valid.
 async fn follow(mut directory: Directory, catalogs: &watch::Sender<Arc<Catalog>>, host: &Host) -> io::Error {
     let mut is_unreadable = false;
     loop {
@@ -198,7 +169,8 @@ async fn follow(mut directory: Directory, catalogs: &watch::Sender<Arc<Catalog>>
             Err(error) => return error.into(),
         };
         match &scanned {
-            Ok(Some(catalog)) => _ = catalogs.send_replace(Arc::clone(catalog)),
+            Ok(Some(Some(catalog))) => _ = catalogs.send_replace(Arc::clone(catalog)),
+            Ok(Some(None)) => (host.log)("the last valid version of all files stays in use until they are corrected"),
             Err(error) if !is_unreadable => (host.log)(&format!("{error}; all services stay registered")),
             Ok(None) | Err(_) => {}
         }

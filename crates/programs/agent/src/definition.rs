@@ -1,7 +1,7 @@
 //! Definition files. All formats have the fields of Consul, and some of Quorate.
 
 mod check;
-pub(crate) mod refused;
+mod consul_settings;
 #[cfg(test)]
 mod tests;
 mod toml;
@@ -19,7 +19,7 @@ use quorate_model::{
     traffic::{ExactWeights, NO_PORT, NO_PORT_PROTOCOL, WEIGHTS_KEY},
 };
 
-use self::tree::{Fields, Node, TypedNode as _};
+use self::tree::{Fields, TypedNode as _};
 use crate::service::{FILE_KEY, HostCheck, Service, to_name};
 
 const TOKEN_NOTE: &str = "is ignored: the agent uses its own token for all services";
@@ -112,27 +112,11 @@ fn root(text: &str, format: Format) -> Result<Fields, Problem> {
     root.into_fields("the file")
 }
 
-/// Whether a key is `name`, its plural, or a misspelling.
-fn resembles(key: &str, name: &str) -> bool {
-    key.len() < 16 && strsim::damerau_levenshtein(&key.to_ascii_lowercase(), name) <= 2
-}
-
-/// Whether an entry of a file is meant as separate checks, by its key or by a `service_id`.
-fn holds_checks(key: &str, node: &Node) -> bool {
-    let has_id = |item: Node| {
-        item.into_fields(key)
-            .is_ok_and(|mut it| !it.take(&["service_id"]).is_empty())
-    };
-    resembles(key, "check") || (!resembles(key, "service") && node.clone().into_items().into_iter().any(has_id))
-}
-
-/// Accepts the settings of a Consul agent, but no misspelled or misplaced definition.
+/// Accepts the settings of a Consul agent, and no other key: that may be a misspelled check.
 fn other_settings(root: Fields, format: Format) -> Result<Option<Problem>, Problem> {
     let entries = root.into_entries();
     for (key, node) in &entries {
-        let is_field = ["name", "service_id"].iter().any(|name| tree::is_key(key, name));
-        let is_definition = is_field || resembles(key, "service") || holds_checks(key, node);
-        if format == Format::Toml || is_definition {
+        if format == Format::Toml || !consul_settings::contains(key) {
             let text = format!("unexpected {key:?}: definitions are in service, services, check or checks");
             return Err(Problem::at(node.line, text));
         }

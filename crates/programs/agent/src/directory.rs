@@ -1,4 +1,4 @@
-//! A directory of definition files, with the last valid version of each.
+//! A directory of definition files, which is valid only as a whole: a broken file may have the check of any service.
 
 mod catalog;
 #[cfg(test)]
@@ -13,14 +13,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use quorate_model::{InstanceKey, NamespaceName};
+use quorate_model::NamespaceName;
 use rustix::fs::{Mode, OFlags};
 
 use crate::{
-    definition::{
-        self, Definitions, Format, Origin, Problem,
-        refused::{self, Targets},
-    },
+    definition::{self, Definitions, Format, Origin, Problem},
     script,
     service::{Catalog, CheckKind},
     trust,
@@ -50,8 +47,6 @@ pub struct Directory {
     /// The result of the previous scan. A change counts when two scans in a row have seen it.
     seen: BTreeMap<String, Stamp>,
     scans: u64,
-    /// The file that defines each instance. It keeps the id if another file uses it too.
-    origins: BTreeMap<InstanceKey, String>,
     printed: BTreeSet<Message>,
 }
 
@@ -60,7 +55,7 @@ pub struct Directory {
 pub struct Message {
     path: PathBuf,
     line: Option<usize>,
-    /// Whether a definition was rejected.
+    /// Whether it makes the directory invalid.
     pub severity: Severity,
     text: String,
 }
@@ -68,7 +63,7 @@ pub struct Message {
 /// The effect of the subject of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
-    /// A file or a definition is rejected.
+    /// The directory is invalid.
     Error,
     /// A part of a file is ignored, or works differently than in Consul.
     Note,
@@ -77,35 +72,16 @@ pub enum Severity {
 /// The result of [`Directory::validate`].
 #[derive(Debug)]
 pub struct Validation {
-    /// A line for each valid service.
+    /// A line for each service, if the directory is valid.
     pub services: Vec<String>,
     /// The errors and notes.
     pub messages: Vec<Message>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct DefinitionFile {
     stamp: Stamp,
-    /// The last valid version.
-    definitions: Option<Definitions>,
-    /// The reason why the current version is invalid.
-    error: Option<ReadError>,
-}
-
-/// The reason why a file is invalid, and the checks that it may contain.
-#[derive(Debug, PartialEq, Eq)]
-struct ReadError {
-    problem: Problem,
-    cause: Cause,
-    targets: Targets,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Cause {
-    Unreadable,
-    Syntax,
-    Content,
-    Untrusted,
+    content: Result<Definitions, Problem>,
 }
 
 /// The inode, the length, and the time of the last change of a file, of its permissions too. Absent if it is unreadable.
@@ -128,7 +104,6 @@ impl Directory {
             files: BTreeMap::new(),
             seen: BTreeMap::new(),
             scans: 0,
-            origins: BTreeMap::new(),
             printed: BTreeSet::new(),
         }
     }
@@ -138,7 +113,7 @@ impl Directory {
         self.scan()?;
         let (catalog, mut messages) = self.catalog_with_new_messages();
         for (name, file) in &self.files {
-            for (line, check) in file.definitions.iter().flat_map(Definitions::all_checks) {
+            for (line, check) in file.content.iter().flat_map(Definitions::all_checks) {
                 if let CheckKind::Script(program, arguments) = &check.kind
                     && let Err(problem) = script::trusted_program(program, arguments)
                 {
@@ -147,7 +122,7 @@ impl Directory {
                 }
             }
         }
-        let services = catalog.services.iter().map(|(key, service)| {
+        let services = catalog.iter().flat_map(|it| &it.services).map(|(key, service)| {
             let endpoint = &service.parts.endpoints.as_slice()[0];
             let place = if service.uses_host_address {
                 format!("port {}", endpoint.port)
@@ -170,27 +145,6 @@ impl Directory {
         &self.path
     }
 
-    /// The instances whose ids are in several definitions.
-    pub(crate) fn contested(&self) -> BTreeSet<InstanceKey> {
-        let mut by_id = BTreeMap::<_, Vec<&InstanceKey>>::new();
-        let files = self.files.values().filter_map(|file| file.definitions.as_ref());
-        for key in files.flat_map(|it| &it.services).map(|it| &it.key) {
-            by_id.entry((&key.namespace, &key.id)).or_default().push(key);
-        }
-        by_id
-            .into_values()
-            .filter(|it| it.len() > 1)
-            .flatten()
-            .cloned()
-            .collect()
-    }
-
-    /// Lets this file keep the id of an instance.
-    pub(crate) fn set_origin(&mut self, key: InstanceKey, file: String) {
-        (self.origins).retain(|other, _| other.namespace != key.namespace || other.id != key.id);
-        self.origins.insert(key, file);
-    }
-
     /// Reads the files that have changed. Returns whether the catalog or the messages may differ.
     pub(crate) fn scan(&mut self) -> io::Result<bool> {
         let listed = self.list().map_err(|error| {
@@ -204,26 +158,42 @@ impl Directory {
             let is_settled = self.scans == 0 || self.seen.get(name) == Some(stamp);
             let known = self.files.get(name);
             let is_new = known.is_none_or(|file| file.stamp != *stamp);
-            let error = known.and_then(|file| file.error.as_ref());
-            let is_retried = self.scans.is_multiple_of(RETRY_SCANS)
-                && error.is_some_and(|it| matches!(it.cause, Cause::Unreadable | Cause::Untrusted));
+            let error = known.and_then(|file| file.content.as_ref().err());
+            let is_retried = error.is_some() && self.scans.is_multiple_of(RETRY_SCANS);
             if !is_settled || !(is_new || is_retried) {
                 continue;
             }
-            let read = self.read(name);
-            let file = self.files.entry(name.clone()).or_default();
-            has_changed |= is_new || read.as_ref().err() != file.error.as_ref();
-            file.stamp = *stamp;
-            file.error = read.map(|definitions| file.definitions = Some(definitions)).err();
+            let content = self.read(name);
+            has_changed |= is_new || content.as_ref().err() != error;
+            let stamp = *stamp;
+            self.files.insert(name.clone(), DefinitionFile { stamp, content });
         }
         self.seen = listed;
         self.scans += 1;
         Ok(has_changed)
     }
 
-    /// The valid definitions, and the messages that the previous call has not returned.
-    pub(crate) fn catalog_with_new_messages(&mut self) -> (Catalog, Vec<Message>) {
-        let (catalog, messages) = self.build_catalog();
+    /// The services, if the directory is valid, and the messages that the previous call has not returned.
+    pub(crate) fn catalog_with_new_messages(&mut self) -> (Option<Catalog>, Vec<Message>) {
+        let mut messages = BTreeSet::new();
+        let mut valid = catalog::Files::new();
+        for (name, file) in &self.files {
+            match &file.content {
+                Ok(definitions) => {
+                    valid.insert(name, definitions);
+                    let notes = definitions.notes.iter();
+                    messages.extend(notes.map(|note| self.message(name, Severity::Note, note)));
+                }
+                Err(problem) => {
+                    messages.insert(self.message(name, Severity::Error, problem));
+                }
+            }
+        }
+        let built = (valid.len() == self.files.len()).then(|| catalog::build(&valid));
+        if let Some(Err((name, problem))) = &built {
+            messages.insert(self.message(name, Severity::Error, problem));
+        }
+        let catalog = built.and_then(Result::ok);
         let new = messages.difference(&self.printed).cloned().collect();
         self.printed = messages;
         (catalog, new)
@@ -261,7 +231,7 @@ impl Directory {
         self.path.join(name)
     }
 
-    fn read(&self, name: &str) -> Result<Definitions, ReadError> {
+    fn read(&self, name: &str) -> Result<Definitions, Problem> {
         let Some(format) = Format::of(name) else {
             let notes = vec![Problem::of_file(
                 "skipped: the name does not end with .toml, .json or .hcl",
@@ -272,44 +242,24 @@ impl Directory {
             });
         };
         let path = self.path_of(name);
-        let (bytes, opened) = read_regular(&path).map_err(|error| ReadError {
-            problem: unreadable(&error),
-            cause: Cause::Unreadable,
-            targets: Targets::default(),
-        })?;
-        let malformed = |problem: Problem| ReadError {
-            problem,
-            cause: Cause::Syntax,
-            // UTF-16 has zero bytes between the letters.
-            targets: refused::estimate_targets(&String::from_utf8_lossy(&bytes).replace('\0', ""), format),
-        };
+        let (bytes, opened) = read_regular(&path).map_err(|error| unreadable(&error))?;
         if bytes.len() as u64 > FILE_LEN_MAX {
-            return Err(malformed(Problem::of_file("the file is longer than 1 MiB; split it")));
+            return Err(Problem::of_file("the file is longer than 1 MiB; split it"));
         }
-        let text = quorate_files::decode_text(&bytes).map_err(|error| malformed(unreadable(&error)))?;
-        let refuse = |cause: Cause, problem: Problem| match refused::targets(text, format) {
-            Some(targets) => ReadError {
-                problem,
-                cause,
-                targets,
-            },
-            None => malformed(problem),
-        };
+        let text = quorate_files::decode_text(&bytes).map_err(|error| unreadable(&error))?;
         let origin = Origin {
             file: name,
             host_name: &self.host_name,
             namespace: &self.namespace,
         };
-        let definitions = definition::parse(text, format, origin).map_err(|it| refuse(Cause::Content, it))?;
+        let definitions = definition::parse(text, format, origin)?;
         let script = (definitions.all_checks()).find(|(_, check)| matches!(check.kind, CheckKind::Script(..)));
         if let Some((line, _)) = script {
             if !self.allows_scripts {
-                let problem = Problem::at(line, "script checks need the option --allow-scripts");
-                return Err(refuse(Cause::Content, problem));
+                return Err(Problem::at(line, "script checks need the option --allow-scripts"));
             }
             if let Err(reason) = trust::verify_opened(&path, &opened) {
-                let problem = Problem::at(line, format!("the script is refused: {reason}"));
-                return Err(refuse(Cause::Untrusted, problem));
+                return Err(Problem::at(line, format!("the script is refused: {reason}")));
             }
         }
         Ok(definitions)

@@ -12,7 +12,6 @@ mod outdated;
 mod registration;
 mod requests;
 mod revival;
-mod unread;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -40,7 +39,6 @@ use self::{
     adoption::Purpose,
     earlier_owners::ObservedLease,
     leases::{History, Leases},
-    unread::Unread,
 };
 pub(crate) use self::{earlier_owners::EarlierOwner, leases::Seeds, requests::READS_MAX};
 use crate::{
@@ -86,12 +84,7 @@ pub(crate) struct Registrar {
     cleared_in: Option<History>,
     monitors: Monitors,
     changed: Arc<Notify>,
-    /// The services of the valid definitions.
-    defined: Arc<Catalog>,
-    unread: BTreeMap<InstanceKey, Unread>,
-    /// The services that have been compared with the cluster since they were defined.
-    inspected: BTreeSet<InstanceKey>,
-    /// The services to register: `defined` combined with `unread`.
+    /// The services to register.
     catalog: Arc<Catalog>,
     /// The number of the last lease of each instance. After an expiry, only the same incarnation gets a drain back.
     homes: BTreeMap<InstanceKey, usize>,
@@ -108,8 +101,6 @@ pub(crate) struct Registrar {
     /// The interval between comparisons of the records with the cluster.
     verify_interval: Duration,
     verify_at: Instant,
-    /// False after the cluster has refused initial results, below feature level 3.
-    sends_initial_results: bool,
     /// Whether a wrapper has registered and enabled its instance once.
     has_enabled: bool,
     /// Whether the instance of a wrapper existed before its first registration, once that is known.
@@ -135,8 +126,6 @@ enum Origin {
     Sent,
     /// The instance was found on a lease. It gets results even before it is registered again.
     Adopted,
-    /// The same, and it has been compared with the definitions.
-    Inspected,
 }
 
 /// A write that the cluster has refused.
@@ -164,7 +153,7 @@ fn is_limit(reason: Option<Reason>) -> bool {
     matches!(reason, Some(Reason::LimitExceeded | Reason::ReadOnly))
 }
 
-/// The interval between repeated grants. Each is a log entry at a member of 0.3.0, so they are rarer than renewals.
+/// The interval between repeated grants. They show whether the token may still use the leases.
 fn confirm_interval(ttl: Duration) -> Duration {
     ttl * 4
 }
@@ -207,9 +196,6 @@ impl Registrar {
             cleared_in: None,
             monitors: Monitors::new(prober, Arc::clone(&changed)),
             changed,
-            defined: Arc::default(),
-            unread: BTreeMap::new(),
-            inspected: BTreeSet::new(),
             catalog: Arc::default(),
             homes: BTreeMap::new(),
             must_confirm: false,
@@ -220,7 +206,6 @@ impl Registrar {
             refusals: BTreeMap::new(),
             verify_interval,
             verify_at: Instant::now() + verify_interval,
-            sends_initial_results: true,
             has_enabled: false,
             had_predecessor: None,
         }
@@ -333,12 +318,10 @@ impl Registrar {
 
     fn follow(&mut self, catalogs: &Catalogs) {
         let catalog = Arc::clone(&catalogs.borrow());
-        if !Arc::ptr_eq(&catalog, &self.defined) {
-            self.note_unassigned(&catalog);
-            self.defined = catalog;
-            self.update_catalog();
+        if !Arc::ptr_eq(&catalog, &self.catalog) {
+            self.monitors.follow(&catalog);
+            self.catalog = catalog;
             self.homes.retain(|key, _| self.catalog.services.contains_key(key));
-            self.inspected.retain(|key| self.catalog.services.contains_key(key));
             self.refusals.clear();
             self.await_first_results();
         }
@@ -355,7 +338,7 @@ impl Registrar {
         }
         if self.role == Role::Agent && !self.leases.is_lost() && Instant::now() >= self.confirm_at {
             self.confirm_at = Instant::now() + confirm_interval(self.verify_interval);
-            // Stores the hash after the feature level was raised. A failure must not hold back results.
+            // A failure must not hold back results.
             _ = Box::pin(self.leases.confirm(self.leases.shared_secret())).await;
         }
         if self.leases.is_lost() {
@@ -364,7 +347,6 @@ impl Registrar {
         if self.may_have_former_leases() {
             Box::pin(self.abandon_former_leases()).await?;
         }
-        self.inspect().await?;
         // A registration that is refused in each attempt must not delay the results without end.
         let delayed: BTreeSet<_> = self
             .refusals

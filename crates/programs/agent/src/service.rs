@@ -1,14 +1,10 @@
 //! The services that are to be registered, and their checks.
 
-use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use quorate_model::{
     Address, Check, CheckName, CheckOptions, CheckOutput, Checks, Endpoint, InstanceKey, InstanceSpec, InvalidValue,
-    LeaseTtl, Metadata, MetadataKey, Pace, Probe, ResolvedInstance, SpecParts, Verdict, limits, traffic::CHECK_ID_KEY,
+    LeaseTtl, Metadata, Pace, Probe, SpecParts, Verdict, limits, traffic::CHECK_ID_KEY,
 };
 
 /// The metadata key with the name of the file that defines an instance.
@@ -24,20 +20,6 @@ pub(crate) type CheckResult = (Verdict, CheckOutput);
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Catalog {
     pub(crate) services: BTreeMap<InstanceKey, Arc<Service>>,
-    /// Files that have not been valid since the start, each with the reason.
-    pub(crate) unread_files: BTreeMap<String, String>,
-    /// The unread files that show neither a service nor a check, and so may contain any check.
-    pub(crate) opaque_files: BTreeSet<String>,
-    pub(crate) unassigned_checks: HashMap<Arc<HostCheck>, UnassignedCheck>,
-    /// Services that may miss a check, each with the reason. They are critical unless they are already registered.
-    pub(crate) suspects: BTreeMap<InstanceKey, String>,
-}
-
-/// A separate check whose `service_id` no service has.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct UnassignedCheck {
-    pub(crate) service_id: String,
-    pub(crate) reason: String,
 }
 
 /// An instance to register.
@@ -76,26 +58,6 @@ pub(crate) enum CheckKind {
     Ttl(LeaseTtl, Verdict),
     /// Stands for a check that cannot run. It is always critical, with this reason.
     Missing(String),
-}
-
-/// The name of the file that has defined an instance.
-pub(crate) fn file_of(spec: &InstanceSpec) -> Option<String> {
-    let key: MetadataKey = FILE_KEY.parse().ok()?;
-    spec.metadata().get(&key).map(ToString::to_string)
-}
-
-/// Whether an instance was registered while one of its checks could not run.
-pub(crate) fn misses_check(instance: &ResolvedInstance) -> bool {
-    instance
-        .instance
-        .checks()
-        .any(|(check, _)| check.name.as_str() == MISSING_CHECK)
-}
-
-/// Whether a text is this name, or has only a number after it.
-pub(crate) fn is_numbered(text: &str, name: &str) -> bool {
-    text.strip_prefix(name)
-        .is_some_and(|rest| !rest.contains(char::is_alphabetic))
 }
 
 /// Replaces the characters that names cannot contain, and shortens the text.

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_client::{Client, Reason};
+use quorate_client::Client;
 use quorate_model::{
     ClusterId, Consistency, NamespaceName,
     claim::{ClaimAction, ClaimRequest, ClaimRole, ClaimStatus, SourceId},
@@ -53,8 +53,6 @@ pub(crate) struct Claim {
     admission: Cell<Admission>,
     /// Whether this process has seen another source serve the origin.
     has_seen_rival: Cell<bool>,
-    /// When it first found live copies without a claim that its source does not have.
-    doubted_at: Cell<Option<Instant>>,
     /// The readers of the origin in Consul. They outlast a tenure, which a restore can end.
     pub(crate) readers: Mutex<KnownReaders>,
 }
@@ -147,7 +145,6 @@ impl Claim {
             is_denied: Cell::default(),
             session_index: Cell::default(),
             has_seen_rival: Cell::default(),
-            doubted_at: Cell::default(),
             readers: Mutex::default(),
             admission: Cell::new(if options.allows_removal {
                 Admission::Admitted
@@ -240,13 +237,11 @@ impl Claim {
         let source = self.source_id.borrow().clone();
         let request = ClaimRequest::new(self.process.get(), source, self.options.keeps_suspect, action);
         Ok(match &self.target {
-            Link::Quorate(client) => match Box::pin(client.claim_origin(&self.options.origin.name, request)).await {
-                Ok(response) => (Some(response.value), Some(response.header.cluster_id)),
-                Err(error) if matches!(error.reason(), Some(Reason::Unimplemented | Reason::UpgradePending)) => {
-                    (None, None)
-                }
-                Err(error) => return Err(self.to.error(&error)),
-            },
+            Link::Quorate(client) => {
+                let response = Box::pin(client.claim_origin(&self.options.origin.name, request)).await;
+                let response = response.map_err(|error| self.to.error(&error))?;
+                (Some(response.value), Some(response.header.cluster_id))
+            }
             Link::Consul(api, _) => (Box::pin(self.send_to_consul(api, &request)).await?, None),
         })
     }

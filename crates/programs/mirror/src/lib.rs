@@ -8,7 +8,6 @@ mod claim;
 mod consul;
 mod copy;
 mod identity;
-mod large;
 mod listener;
 pub mod migrate;
 mod options;

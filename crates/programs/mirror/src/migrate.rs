@@ -19,24 +19,15 @@ use std::{
     time::Duration,
 };
 
-use quorate_client::{Client, ClusterResponse, Reason};
-use quorate_model::{
-    FeatureLevel,
-    keys::{KeyAction, KeyPattern},
-};
+use quorate_client::{Client, ClusterResponse};
+use quorate_model::keys::{KeyAction, KeyPattern};
 use tokio::time::Instant;
 
 pub use self::report::{Finding, Item, Report, Subject, Verdict};
 use crate::{Error, Registry, Side, consul::Api};
 
-/// The level of imported tokens and prepared queries.
-const LEVEL: FeatureLevel = FeatureLevel::new(4);
-
 /// The shortest time between two lines about the progress of one phase.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
-
-const UPGRADE: &str = "a migration needs feature level 4: upgrade all members, and run `quorate upgrade finish` \
-                       (UPGRADE_PENDING)";
 
 /// The advice for objects that both sides have, without and with [`Options::overwrites`].
 const DIFFERENT: &str = "Quorate has different ones, and keeps them: pass --overwrite to replace them";
@@ -193,16 +184,13 @@ impl Migration {
 // === impl Target ===
 
 impl Target {
-    /// Fails before anything is written, unless the cluster has the level and the token covers all keys.
+    /// Fails before anything is written, unless the token covers all keys.
     async fn open(side: Side) -> Result<Self, Error> {
         let Registry::Quorate(client) = &side.registry else {
             return Err(side.failed("it is not Quorate"));
         };
         let client = client.clone();
         let target = Self { side, client };
-        if target.send(target.client.upgrade_status()).await?.level < LEVEL {
-            return Err(target.side.failed(UPGRADE));
-        }
         // Lists omit the keys that a token may not read.
         let access = target.send(target.client.access_report()).await?;
         for namespace in ["default", record::NAMESPACE] {
@@ -226,9 +214,6 @@ impl Target {
     }
 
     fn error(&self, error: &quorate_client::Error) -> Error {
-        if matches!(error.reason(), Some(Reason::Unimplemented | Reason::UpgradePending)) {
-            return self.side.failed(UPGRADE);
-        }
         let mut error = self.side.error(error);
         error
             .message

@@ -125,9 +125,6 @@ impl Side {
     pub(crate) fn error(&self, error: &quorate_client::Error) -> Error {
         match error.reason() {
             Some(Reason::Unauthenticated | Reason::PermissionDenied) => self.denied(error),
-            Some(Reason::Unimplemented | Reason::UpgradePending) => self.failed(format_args!(
-                "copies need feature level 3; upgrade all members, and run `quorate upgrade finish`: {error}"
-            )),
             Some(Reason::TlsRequired) => self.failed(format_args!("the port requires TLS; check {}", self.tls_flags)),
             Some(Reason::OutcomeUnknown) => self.unavailable("a write got no response"),
             _ if error.is_retryable() => self.unavailable(error),

@@ -11,7 +11,6 @@ use crate::{
     claim::Claim,
     consul::{ConsulTarget, Readers},
     copy::{Key, spec_hash},
-    large,
     table::{Change, Outcome},
 };
 
@@ -231,20 +230,13 @@ impl QuorateTarget {
                     None => CopyChange::remove(service, id),
                 }
             });
-            let (mut request, mut too_large) = (request.collect::<Vec<_>>(), BTreeMap::new());
-            let response = loop {
-                match self
-                    .client
-                    .write_copies_as(process, &self.origin, request.clone())
-                    .await
-                {
-                    Err(error) if large::may_cause(&error, &request) => too_large = large::reduce(&mut request),
-                    response => break response,
-                }
-            };
+            let response = self
+                .client
+                .write_copies_as(process, &self.origin, request.collect())
+                .await;
             let response = response.map_err(|error| self.side.error(&error))?;
             let refused = response.value.into_iter().map(|it| ((it.service, it.id), it.message));
-            let mut refused: BTreeMap<Key, String> = refused.chain(too_large).collect();
+            let mut refused: BTreeMap<Key, String> = refused.collect();
             let outcome = |change: &Change| refused.remove(&change.key).map_or(Outcome::Done, Outcome::Refused);
             written.outcomes.extend(chunk.iter().map(outcome));
             if supersedes(&response.header, written.header.as_ref()) {

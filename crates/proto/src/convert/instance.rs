@@ -68,8 +68,7 @@ pub fn instance_to_wire(found: &ResolvedInstance, shows_secrets: bool) -> pb::In
         traffic: None,
         more_labels: None,
     };
-    let room = labels::split(instance, &mut message);
-    traffic::show(instance, found.scale(), &mut message, room);
+    traffic::show(instance, found.scale(), &mut message);
     message
 }
 
@@ -105,7 +104,7 @@ impl TryFrom<pb::Instance> for ResolvedInstance {
 
 fn instance(message: pb::Instance) -> Result<Instance, InvalidField> {
     let (checks, states) = convert::check_states(message.checks)?;
-    let shown = |parts| InstanceSpec::with_margin(parts, labels::MARGIN).field("instance");
+    let shown = |parts| InstanceSpec::with_margin(parts, traffic::MARGIN).field("instance");
     let instance = Instance::new(InstanceParts {
         key: InstanceKey {
             namespace: field::namespace(message.namespace)?,

@@ -11,19 +11,26 @@ use quorate_model::{
     worst_of,
 };
 
-use super::labels::{TEXT_OVERHEAD, reserve};
 use crate::{convert, registry as pb};
 
-/// Completes the message of an instance with at most `room` bytes.
-pub(super) fn show(instance: &Instance, scale: Scale, message: &mut pb::Instance, mut room: usize) {
+/// The bytes that a text adds to a spec besides its characters.
+const TEXT_OVERHEAD: usize = 4;
+
+/// The bytes by which the derived properties may exceed the limit of an instance.
+pub(super) const MARGIN: usize = 512;
+
+/// Completes the message of an instance, within the limits that clients check.
+pub(super) fn show(instance: &Instance, scale: Scale, message: &mut pb::Instance) {
     if let Scale::Coarse(divisor) = scale {
         message.traffic.get_or_insert_default().weight_divisor = divisor.get().into();
     }
     let traffic = instance.traffic();
-    // Below feature level 4, members of all versions show the same fields.
     if *traffic == Traffic::default() || scale == Scale::Registered {
         return put_main_endpoint_first(instance, message);
     }
+    let spec = instance.spec();
+    let total_room = (limits::LARGE_INSTANCE_LEN_MAX + MARGIN).saturating_sub(spec.encoded_len());
+    let mut room = total_room.min(limits::INSTANCE_LEN_MAX.saturating_sub(spec.len_without_labels()));
     if traffic.has_no_port && reserve(&mut room, TEXT_OVERHEAD + NO_PORT_PROTOCOL.len()) {
         NO_PORT_PROTOCOL.clone_into(&mut message.endpoints[0].protocol);
     }
@@ -36,6 +43,11 @@ pub(super) fn show(instance: &Instance, scale: Scale, message: &mut pb::Instance
     if let Some(impairment) = traffic.impairment {
         show_as_check(impairment, instance, message, room);
     }
+}
+
+/// Takes `len` bytes from `room`, if it has them.
+fn reserve(room: &mut usize, len: usize) -> bool {
+    room.checked_sub(len).inspect(|rest| *room = *rest).is_some()
 }
 
 /// The properties that a client needs beyond the fields of the message.

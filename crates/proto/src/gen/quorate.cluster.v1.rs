@@ -29,7 +29,7 @@ pub struct Member {
     /// Free bytes on the disk of its data directory. Reported by the leader only, for members that respond.
     #[prost(uint64, optional, tag = "8")]
     pub free_disk_bytes: ::core::option::Option<u64>,
-    /// Its name, by default that of its host. Empty below feature level 3, and until its node has started.
+    /// Its name, by default that of its host. Empty until its node has started.
     #[prost(string, tag = "9")]
     pub name: ::prost::alloc::string::String,
     /// Its zone; empty if it has none.
@@ -935,8 +935,7 @@ pub mod cluster_client {
         }
         /// Changes the recorded addresses of a member, which keeps its id, vote and data. The leader does this automatically
         /// for a member that restarts with other addresses and responds there. FAILED_PRECONDITION if another member has one
-        /// of the addresses, or if the member is running and does not respond there. A leader of the first release rejects the
-        /// request.
+        /// of the addresses, or if the member is running and does not respond there.
         pub async fn update_member(
             &mut self,
             request: impl tonic::IntoRequest<super::UpdateMemberRequest>,
@@ -1203,8 +1202,7 @@ pub mod cluster_server {
         >;
         /// Changes the recorded addresses of a member, which keeps its id, vote and data. The leader does this automatically
         /// for a member that restarts with other addresses and responds there. FAILED_PRECONDITION if another member has one
-        /// of the addresses, or if the member is running and does not respond there. A leader of the first release rejects the
-        /// request.
+        /// of the addresses, or if the member is running and does not respond there.
         async fn update_member(
             &self,
             request: tonic::Request<super::UpdateMemberRequest>,
@@ -2442,7 +2440,7 @@ pub struct SetServiceSettingsRequest {
     /// Reset all settings to their defaults before the changes are applied.
     #[prost(bool, tag = "6")]
     pub reset: bool,
-    /// See `ServiceSettings`; absent keeps the current value. Members before 0.3.0 ignore it.
+    /// See `ServiceSettings`; absent keeps the current value.
     #[prost(uint32, optional, tag = "7")]
     pub min_available: ::core::option::Option<u32>,
 }
@@ -3754,8 +3752,7 @@ pub struct CreateTokenRequest {
     #[prost(uint64, tag = "3")]
     pub expires_after_ms: u64,
     /// A token that the caller has generated: `qrt_`, 12 random hexadecimal digits, `_`, and 64 more. If the cluster has
-    /// this token with these roles, the request succeeds and changes nothing. Empty for a token that the member
-    /// generates. Members before version 0.3.0 ignore this field: compare `secret` in the response.
+    /// this token with these roles, the request succeeds and changes nothing. Empty for a token that the member generates.
     #[prost(string, tag = "4")]
     pub secret: ::prost::alloc::string::String,
 }
@@ -4141,9 +4138,8 @@ pub mod access_client {
                 .insert(GrpcMethod::new("quorate.cluster.v1.Access", "CreateToken"));
             self.inner.unary(req, path, codec).await
         }
-        /// Stores a token with the secret of another system, such as Consul, under a random id. If the cluster has this
-        /// secret with these roles and this expiry, the request succeeds and changes nothing. UPGRADE_PENDING below feature
-        /// level 4.
+        /// Stores a token with the secret of another system, such as Consul, under a random id. If the cluster has this secret
+        /// with these roles and this expiry, the request succeeds and changes nothing.
         pub async fn import_token(
             &mut self,
             request: impl tonic::IntoRequest<super::ImportTokenRequest>,
@@ -4220,7 +4216,7 @@ pub mod access_client {
         }
         /// Ends the sessions of the Consul API and the strict leases that a token has created, also after its revocation.
         /// Their keys get the delay of a broken lock. Many leases take several revisions: after OUTCOME_UNKNOWN, repeat the
-        /// request. UPGRADE_PENDING below feature level 4.
+        /// request.
         pub async fn end_sessions(
             &mut self,
             request: impl tonic::IntoRequest<super::EndSessionsRequest>,
@@ -4317,9 +4313,8 @@ pub mod access_server {
             tonic::Response<super::CreateTokenResponse>,
             tonic::Status,
         >;
-        /// Stores a token with the secret of another system, such as Consul, under a random id. If the cluster has this
-        /// secret with these roles and this expiry, the request succeeds and changes nothing. UPGRADE_PENDING below feature
-        /// level 4.
+        /// Stores a token with the secret of another system, such as Consul, under a random id. If the cluster has this secret
+        /// with these roles and this expiry, the request succeeds and changes nothing.
         async fn import_token(
             &self,
             request: tonic::Request<super::ImportTokenRequest>,
@@ -4345,7 +4340,7 @@ pub mod access_server {
         >;
         /// Ends the sessions of the Consul API and the strict leases that a token has created, also after its revocation.
         /// Their keys get the delay of a broken lock. Many leases take several revisions: after OUTCOME_UNKNOWN, repeat the
-        /// request. UPGRADE_PENDING below feature level 4.
+        /// request.
         async fn end_sessions(
             &self,
             request: tonic::Request<super::EndSessionsRequest>,
@@ -5128,7 +5123,7 @@ pub struct ListEventsResponse {
     /// Whether there were earlier events.
     #[prost(bool, tag = "4")]
     pub dropped: bool,
-    /// Always true. Members up to version 0.3.0 do not set it, and ignore all fields but `namespace` and `service`.
+    /// Always true.
     #[prost(bool, tag = "5")]
     pub filters_applied: bool,
     /// The token of the next page; empty if this is the last one.
@@ -5423,8 +5418,6 @@ pub enum ObservationState {
     Observing = 1,
     /// The member did not respond in time.
     Silent = 2,
-    /// The release of the member does not record callers.
-    Unsupported = 3,
 }
 impl ObservationState {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -5436,7 +5429,6 @@ impl ObservationState {
             Self::Unspecified => "OBSERVATION_STATE_UNSPECIFIED",
             Self::Observing => "OBSERVATION_STATE_OBSERVING",
             Self::Silent => "OBSERVATION_STATE_SILENT",
-            Self::Unsupported => "OBSERVATION_STATE_UNSUPPORTED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -5445,7 +5437,6 @@ impl ObservationState {
             "OBSERVATION_STATE_UNSPECIFIED" => Some(Self::Unspecified),
             "OBSERVATION_STATE_OBSERVING" => Some(Self::Observing),
             "OBSERVATION_STATE_SILENT" => Some(Self::Silent),
-            "OBSERVATION_STATE_UNSUPPORTED" => Some(Self::Unsupported),
             _ => None,
         }
     }
@@ -5661,9 +5652,6 @@ pub mod governance_client {
         }
         /// Lists the events of the timeline that the caller may read. Works without a quorum; with one, the response includes
         /// all earlier writes.
-        ///
-        /// A request that sets only `service` and `namespace` returns the newest 1,000 events of instances and guards, and
-        /// gaps as events.
         pub async fn list_events(
             &mut self,
             request: impl tonic::IntoRequest<super::ListEventsRequest>,
@@ -5801,9 +5789,6 @@ pub mod governance_server {
         >;
         /// Lists the events of the timeline that the caller may read. Works without a quorum; with one, the response includes
         /// all earlier writes.
-        ///
-        /// A request that sets only `service` and `namespace` returns the newest 1,000 events of instances and guards, and
-        /// gaps as events.
         async fn list_events(
             &self,
             request: tonic::Request<super::ListEventsRequest>,

@@ -110,10 +110,10 @@ pub mod membership {
         /// The member that it replaces once it has caught up; 0 for none.
         #[prost(uint64, tag = "5")]
         pub replaces: u64,
-        /// Its name; empty below feature level 3, and until its node has started.
+        /// Its name; empty until its node has started.
         #[prost(string, tag = "6")]
         pub name: ::prost::alloc::string::String,
-        /// Its zone; empty if it has none, and below feature level 4.
+        /// Its zone; empty if it has none.
         #[prost(string, tag = "7")]
         pub zone: ::prost::alloc::string::String,
         /// Whether it is a spare.
@@ -190,7 +190,7 @@ pub struct LinkTest {
     /// Makes the message longer than a packet.
     #[prost(bytes = "bytes", tag = "4")]
     pub padding: ::prost::bytes::Bytes,
-    /// The wall clock of the sender in milliseconds since the Unix epoch; 0 in long tests and from older versions.
+    /// The wall clock of the sender in milliseconds since the Unix epoch; 0 in long tests.
     #[prost(uint64, tag = "5")]
     pub wall_ms: u64,
 }
@@ -344,7 +344,7 @@ pub struct TransferLeaderRequest {
     /// The last log entry of the leader.
     #[prost(message, optional, tag = "3")]
     pub last_log_id: ::core::option::Option<LogId>,
-    /// The `Entry.cause` for the next leader. Older versions send none.
+    /// The `Entry.cause` for the next leader.
     #[prost(bytes = "bytes", tag = "4")]
     pub cause: ::prost::bytes::Bytes,
 }
@@ -562,16 +562,16 @@ pub struct IdentifyResponse {
     /// The last log index that it has applied.
     #[prost(uint64, tag = "9")]
     pub applied_index: u64,
-    /// The peer address that it advertises. Absent in the first release.
+    /// The peer address that it advertises.
     #[prost(string, tag = "10")]
     pub peer_address: ::prost::alloc::string::String,
-    /// The client address that it advertises. Absent in the first release.
+    /// The client address that it advertises.
     #[prost(string, tag = "11")]
     pub client_address: ::prost::alloc::string::String,
     /// Whether its peer port accepts only members with a valid certificate.
     #[prost(bool, tag = "12")]
     pub peer_port_secure: bool,
-    /// The name in its configuration. Absent before version 0.3.0.
+    /// The name in its configuration.
     #[prost(string, tag = "13")]
     pub name: ::prost::alloc::string::String,
     /// The recorded names of the members, without those of replacements that have not taken over yet.
@@ -637,7 +637,7 @@ pub struct JoinRequest {
     /// The name of the process.
     #[prost(string, tag = "8")]
     pub name: ::prost::alloc::string::String,
-    /// Whether it replaces a silent member that has its peer address. Ignored before version 0.3.0.
+    /// Whether it replaces a silent member that has its peer address.
     #[prost(bool, tag = "9")]
     pub rejoin: bool,
     /// The zone of the process, if it has one. Ignored before version 0.4.0.
@@ -693,7 +693,7 @@ pub struct ChangeMembersRequest {
     /// The sender's deadline, in milliseconds from now.
     #[prost(uint32, tag = "7")]
     pub timeout_ms: u32,
-    /// The operator, encoded like `Entry.cause`. Older versions send none.
+    /// The operator, encoded like `Entry.cause`.
     #[prost(bytes = "bytes", tag = "10")]
     pub cause: ::prost::bytes::Bytes,
     /// The change.
@@ -1483,8 +1483,8 @@ pub mod raft_client {
                 .insert(GrpcMethod::new("quorate.peer.v1.Raft", "TransferLeader"));
             self.inner.unary(req, path, codec).await
         }
-        /// Shows a voter that the leader is running. The receiver responds only when the stream ends. Members of versions
-        /// before 0.3.0 do not implement it. See docs/adr/0016-fast-leader-failover.md.
+        /// Shows a voter that the leader is running. The receiver responds only when the stream ends. See
+        /// docs/adr/0016-fast-leader-failover.md.
         pub async fn ping(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::PingRequest>,
@@ -1558,8 +1558,8 @@ pub mod raft_server {
             tonic::Response<super::TransferLeaderResponse>,
             tonic::Status,
         >;
-        /// Shows a voter that the leader is running. The receiver responds only when the stream ends. Members of versions
-        /// before 0.3.0 do not implement it. See docs/adr/0016-fast-leader-failover.md.
+        /// Shows a voter that the leader is running. The receiver responds only when the stream ends. See
+        /// docs/adr/0016-fast-leader-failover.md.
         async fn ping(
             &self,
             request: tonic::Request<tonic::Streaming<super::PingRequest>>,
@@ -2322,32 +2322,7 @@ pub mod forward_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Proposes commands. Served by the leader only; never forwarded again.
-        pub async fn propose(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ProposeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ProposeResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::MessageCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/quorate.peer.v1.Forward/Propose",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("quorate.peer.v1.Forward", "Propose"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Like `Propose`, for one request after the other. Used from feature level 4 on.
+        /// Proposes commands, one request after the other. Served by the leader only; never forwarded again.
         pub async fn propose_each(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::ProposeRequest>,
@@ -2414,18 +2389,13 @@ pub mod forward_server {
     /// Generated trait containing gRPC methods that should be implemented for use with ForwardServer.
     #[async_trait]
     pub trait Forward: std::marker::Send + std::marker::Sync + 'static {
-        /// Proposes commands. Served by the leader only; never forwarded again.
-        async fn propose(
-            &self,
-            request: tonic::Request<super::ProposeRequest>,
-        ) -> std::result::Result<tonic::Response<super::ProposeResponse>, tonic::Status>;
         /// Server streaming response type for the ProposeEach method.
         type ProposeEachStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::ProposeResponse, tonic::Status>,
             >
             + std::marker::Send
             + 'static;
-        /// Like `Propose`, for one request after the other. Used from feature level 4 on.
+        /// Proposes commands, one request after the other. Served by the leader only; never forwarded again.
         async fn propose_each(
             &self,
             request: tonic::Request<tonic::Streaming<super::ProposeRequest>>,
@@ -2520,49 +2490,6 @@ pub mod forward_server {
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
-                "/quorate.peer.v1.Forward/Propose" => {
-                    #[allow(non_camel_case_types)]
-                    struct ProposeSvc<T: Forward>(pub Arc<T>);
-                    impl<T: Forward> tonic::server::UnaryService<super::ProposeRequest>
-                    for ProposeSvc<T> {
-                        type Response = super::ProposeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ProposeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Forward>::propose(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ProposeSvc(inner);
-                        let codec = crate::codec::MessageCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
                 "/quorate.peer.v1.Forward/ProposeEach" => {
                     #[allow(non_camel_case_types)]
                     struct ProposeEachSvc<T: Forward>(pub Arc<T>);
@@ -3810,8 +3737,7 @@ pub mod callers_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// The lookups that a member has counted. Members of versions before 0.3.0 do not implement it. See
-    /// docs/adr/0041-governance.md.
+    /// The lookups that a member has counted. See docs/adr/0041-governance.md.
     #[derive(Debug, Clone)]
     pub struct CallersClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -3964,8 +3890,7 @@ pub mod callers_server {
             tonic::Status,
         >;
     }
-    /// The lookups that a member has counted. Members of versions before 0.3.0 do not implement it. See
-    /// docs/adr/0041-governance.md.
+    /// The lookups that a member has counted. See docs/adr/0041-governance.md.
     #[derive(Debug)]
     pub struct CallersServer<T> {
         inner: Arc<T>,

@@ -79,13 +79,13 @@ pub struct Instance {
     /// The zone that it runs in; empty if not specified.
     #[prost(string, tag = "8")]
     pub zone: ::prost::alloc::string::String,
-    /// Metadata for selectors. Over gRPC at most 64 keys and 8 KiB: see `more_labels`.
+    /// Metadata for selectors.
     #[prost(map = "string, string", tag = "9")]
     pub metadata: ::std::collections::HashMap<
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
-    /// Tags for filters, sorted. Over gRPC at most 64, of 256 bytes each: see `more_labels`.
+    /// Tags for filters, sorted.
     #[prost(string, repeated, tag = "10")]
     pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Its observed health.
@@ -141,8 +141,8 @@ pub struct Instance {
     /// Details about its traffic for which the other fields have no room; usually absent.
     #[prost(message, optional, tag = "26")]
     pub traffic: ::core::option::Option<TrafficDetails>,
-    /// The metadata and tags for which their fields have no room; usually absent. If it is present, remove the key and the
-    /// tag `quorate.truncated` from these fields, and add its entries. Always null over HTTP, where the fields are whole.
+    /// Only members of version 0.4.0 send it, for a large instance. If it is present, remove the key and the tag
+    /// `quorate.truncated` from `metadata` and `tags`, and add its entries.
     #[prost(message, optional, tag = "30")]
     pub more_labels: ::core::option::Option<MoreLabels>,
 }
@@ -211,7 +211,7 @@ pub struct Check {
     /// The number of probing members that must find it critical: 1 up to `vantage_points`; 0 means a majority of them.
     #[prost(uint32, tag = "12")]
     pub vantage_quorum: u32,
-    /// Further options; absent if it has none. They need feature level 3; members before 0.3.0 ignore them.
+    /// Further options; absent if it has none.
     #[prost(message, optional, tag = "13")]
     pub options: ::core::option::Option<check::Options>,
     /// The kind of the check.
@@ -598,7 +598,7 @@ pub struct RegisterRequest {
     #[prost(message, repeated, tag = "17")]
     pub checks: ::prost::alloc::vec::Vec<Check>,
     /// A condition: the instance exists, and has not changed after this revision, such as its `modify_revision`. 0 means
-    /// that it must not exist. STALE_GENERATION otherwise. Needs feature level 3; members before 0.3.0 ignore it.
+    /// that it must not exist. STALE_GENERATION otherwise.
     #[prost(uint64, optional, tag = "18")]
     pub if_revision: ::core::option::Option<u64>,
     /// A condition instead of `if_revision`: the instance exists.
@@ -658,7 +658,7 @@ pub struct UpdateRequest {
     #[prost(message, optional, tag = "11")]
     pub key: ::core::option::Option<RequestKey>,
     /// A condition: the instance exists, and has not changed after this revision, such as its `modify_revision`. 0 means
-    /// that it must not exist. STALE_GENERATION otherwise. Needs feature level 3; members before 0.3.0 ignore it.
+    /// that it must not exist. STALE_GENERATION otherwise.
     #[prost(uint64, optional, tag = "12")]
     pub if_revision: ::core::option::Option<u64>,
     /// A condition instead of `if_revision`: the instance exists.
@@ -687,7 +687,7 @@ pub mod update_request {
     /// Metadata that may be absent as a whole.
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct MetadataMap {
-        /// At most 72 keys and 48 KiB; below feature level 4, 64 keys and 8 KiB.
+        /// At most 72 keys and 48 KiB.
         #[prost(map = "string, string", tag = "1")]
         pub entries: ::std::collections::HashMap<
             ::prost::alloc::string::String,
@@ -697,7 +697,7 @@ pub mod update_request {
     /// Tags that may be absent as a whole.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct TagSet {
-        /// At most 256; below feature level 4, 64.
+        /// At most 256.
         #[prost(string, repeated, tag = "1")]
         pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     }
@@ -737,7 +737,7 @@ pub struct DeregisterRequest {
     #[prost(message, optional, tag = "6")]
     pub propagate: ::core::option::Option<Propagate>,
     /// A condition: the instance exists, and has not changed after this revision, such as its `modify_revision`. 0 means
-    /// that it must not exist. STALE_GENERATION otherwise. Needs feature level 3; members before 0.3.0 ignore it.
+    /// that it must not exist. STALE_GENERATION otherwise.
     #[prost(uint64, optional, tag = "7")]
     pub if_revision: ::core::option::Option<u64>,
     /// A condition instead of `if_revision`: the instance exists.
@@ -786,7 +786,7 @@ pub struct SetAvailabilityRequest {
     #[prost(message, optional, tag = "8")]
     pub propagate: ::core::option::Option<Propagate>,
     /// A condition: the instance exists, and has not changed after this revision, such as its `modify_revision`. 0 means
-    /// that it must not exist. STALE_GENERATION otherwise. Needs feature level 3; members before 0.3.0 ignore it.
+    /// that it must not exist. STALE_GENERATION otherwise.
     #[prost(uint64, optional, tag = "9")]
     pub if_revision: ::core::option::Option<u64>,
     /// A condition instead of `if_revision`: the instance exists.
@@ -838,7 +838,7 @@ pub struct ReportCheckRequest {
     #[prost(string, tag = "7")]
     pub output: ::prost::alloc::string::String,
     /// A condition: the instance exists, and has not changed after this revision, such as its `modify_revision`. 0 means
-    /// that it must not exist. STALE_GENERATION otherwise. Needs feature level 3; members before 0.3.0 ignore it.
+    /// that it must not exist. STALE_GENERATION otherwise.
     #[prost(uint64, optional, tag = "8")]
     pub if_revision: ::core::option::Option<u64>,
     /// A condition instead of `if_revision`: the instance exists.
@@ -866,7 +866,7 @@ pub struct WriteBatchRequest {
     pub key: ::core::option::Option<RequestKey>,
     /// All items take effect in one revision, or none does: the call fails with the error of one item. The items may have
     /// conditions, which refer to the state before the batch, and must fit in 64 KiB together. Registrations with `ttl_ms`
-    /// share one new lease, and need the same TTL. Needs feature level 3; members before 0.3.0 ignore it.
+    /// share one new lease, and need the same TTL.
     #[prost(bool, tag = "3")]
     pub atomic: bool,
 }
@@ -911,8 +911,7 @@ pub struct WriteBatchResponse {
     /// The outcome of each item, in the order of the request.
     #[prost(message, repeated, tag = "2")]
     pub outcomes: ::prost::alloc::vec::Vec<write_batch_response::ItemOutcome>,
-    /// Whether the batch was atomic. False in the response to an atomic batch means that the member is older than 0.3.0,
-    /// and has executed the items independently and without their conditions.
+    /// Whether the batch was atomic.
     #[prost(bool, tag = "3")]
     pub atomic: bool,
 }
@@ -1051,7 +1050,7 @@ pub struct ResolveRequest {
     #[prost(string, tag = "15")]
     pub page_token: ::prost::alloc::string::String,
     /// The required origin: the name of a mirror for its copies, idle ones included, or "local" for the instances that are
-    /// not copies. Members before 0.3.0 ignore it.
+    /// not copies.
     #[prost(string, tag = "16")]
     pub origin: ::prost::alloc::string::String,
 }
@@ -3005,9 +3004,9 @@ pub struct GrantLeaseRequest {
     /// Milliseconds from the lapse of the lease to its removal: 1,000 to 172,800,000; 0 means twice the TTL.
     #[prost(uint64, tag = "4")]
     pub remove_after_ms: u64,
-    /// The hash of a secret for `ReportDenial`, for a holder whose incarnation is not that hash. It replaces the stored one,
-    /// and is never returned; 0 changes nothing. Ignored below feature level 4, and for unguarded leases. An expired
-    /// instance gets its drain back on any lease with the same hash.
+    /// The hash of a secret for `ReportDenial`, for a holder whose incarnation is not that hash. It replaces the stored
+    /// one, and is never returned; 0 changes nothing. Ignored for unguarded leases. An expired instance gets its drain
+    /// back on any lease with the same hash.
     #[prost(uint64, tag = "5")]
     pub secret_hash: u64,
 }
@@ -3226,7 +3225,7 @@ pub struct ListLeasesRequest {
     /// `next_page_token` of the previous page; empty for the first page.
     #[prost(string, tag = "4")]
     pub page_token: ::prost::alloc::string::String,
-    /// Return only the leases that the token with this public id has created. Members before version 0.4.0 ignore it.
+    /// Return only the leases that the token with this public id has created.
     #[prost(string, tag = "5")]
     pub token_id: ::prost::alloc::string::String,
 }
@@ -3412,8 +3411,8 @@ pub mod leases_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Grants a lease. A repeated request with the same owner and incarnation returns the same lease. Another token
-        /// that may not use it gets a lease of its own, or PERMISSION_DENIED below feature level 4.
+        /// Grants a lease. A repeated request with the same owner and incarnation returns the same lease. Another token that
+        /// may not use it gets a lease of its own.
         pub async fn grant_lease(
             &mut self,
             request: impl tonic::IntoRequest<super::GrantLeaseRequest>,
@@ -3439,8 +3438,8 @@ pub mod leases_client {
             self.inner.unary(req, path, codec).await
         }
         /// Grants a lease whose instances guards neither count nor keep, for a program that registers on behalf of other
-        /// processes. A repeated request returns the same lease without a log entry, and does not renew it. INVALID_ARGUMENT if
-        /// the owner and incarnation belong to another kind of lease; UPGRADE_PENDING below feature level 3.
+        /// processes. A repeated request returns the same lease without a log entry, and does not renew it. INVALID_ARGUMENT
+        /// if the owner and incarnation belong to another kind of lease.
         pub async fn grant_unguarded_lease(
             &mut self,
             request: impl tonic::IntoRequest<super::GrantLeaseRequest>,
@@ -3545,7 +3544,6 @@ pub mod leases_client {
         /// Makes the reported checks of a lapsed lease critical until its revival, so that no guard keeps their outdated
         /// results. A holder repeats this while its token is refused. Needs no token: an unknown secret changes nothing, and
         /// the instances of a live lease stay as they are. Only a token that may use the lease can revive it afterwards.
-        /// A change fails with UPGRADE_PENDING below feature level 4.
         pub async fn report_denial(
             &mut self,
             request: impl tonic::IntoRequest<super::ReportDenialRequest>,
@@ -3636,8 +3634,8 @@ pub mod leases_server {
     /// Generated trait containing gRPC methods that should be implemented for use with LeasesServer.
     #[async_trait]
     pub trait Leases: std::marker::Send + std::marker::Sync + 'static {
-        /// Grants a lease. A repeated request with the same owner and incarnation returns the same lease. Another token
-        /// that may not use it gets a lease of its own, or PERMISSION_DENIED below feature level 4.
+        /// Grants a lease. A repeated request with the same owner and incarnation returns the same lease. Another token that
+        /// may not use it gets a lease of its own.
         async fn grant_lease(
             &self,
             request: tonic::Request<super::GrantLeaseRequest>,
@@ -3646,8 +3644,8 @@ pub mod leases_server {
             tonic::Status,
         >;
         /// Grants a lease whose instances guards neither count nor keep, for a program that registers on behalf of other
-        /// processes. A repeated request returns the same lease without a log entry, and does not renew it. INVALID_ARGUMENT if
-        /// the owner and incarnation belong to another kind of lease; UPGRADE_PENDING below feature level 3.
+        /// processes. A repeated request returns the same lease without a log entry, and does not renew it. INVALID_ARGUMENT
+        /// if the owner and incarnation belong to another kind of lease.
         async fn grant_unguarded_lease(
             &self,
             request: tonic::Request<super::GrantLeaseRequest>,
@@ -3685,7 +3683,6 @@ pub mod leases_server {
         /// Makes the reported checks of a lapsed lease critical until its revival, so that no guard keeps their outdated
         /// results. A holder repeats this while its token is refused. Needs no token: an unknown secret changes nothing, and
         /// the instances of a live lease stay as they are. Only a token that may use the lease can revive it afterwards.
-        /// A change fails with UPGRADE_PENDING below feature level 4.
         async fn report_denial(
             &self,
             request: tonic::Request<super::ReportDenialRequest>,
@@ -4352,7 +4349,7 @@ pub struct WatchFilter {
     #[prost(enumeration = "Availability", repeated, tag = "10")]
     pub availability: ::prost::alloc::vec::Vec<i32>,
     /// The required origin: the name of a mirror for its copies, idle ones included, or "local" for the instances that are
-    /// not copies. Members before 0.3.0 ignore it.
+    /// not copies.
     #[prost(string, tag = "11")]
     pub origin: ::prost::alloc::string::String,
 }
@@ -4969,7 +4966,7 @@ pub struct WriteKeysResponse {
     /// The result of `propagate`, if that was set.
     #[prost(message, optional, tag = "6")]
     pub propagation: ::core::option::Option<Propagation>,
-    /// The number of keys that a rollback has deleted. Absent for other writes, and below feature level 4.
+    /// The number of keys that a rollback has deleted. Absent for other writes.
     #[prost(uint32, optional, tag = "7")]
     pub deleted: ::core::option::Option<u32>,
     /// If keys were changed in several steps: the revision before the first, to which a rollback undoes all of them.
@@ -5952,8 +5949,8 @@ pub mod keys_client {
                 .insert(GrpcMethod::new("quorate.registry.v1.Keys", "Rollback"));
             self.inner.unary(req, path, codec).await
         }
-        /// Returns what `Rollback` would change now, or its error, and changes nothing. It is linearizable, and needs `key-read`
-        /// for all of the prefix. Members before 0.4.0 respond with UNIMPLEMENTED.
+        /// Returns what `Rollback` would change now, or its error, and changes nothing. It is linearizable, and needs
+        /// `key-read` for all of the prefix.
         pub async fn preview_rollback(
             &mut self,
             request: impl tonic::IntoRequest<super::PreviewRollbackRequest>,
@@ -6170,8 +6167,8 @@ pub mod keys_server {
             tonic::Response<super::WriteKeysResponse>,
             tonic::Status,
         >;
-        /// Returns what `Rollback` would change now, or its error, and changes nothing. It is linearizable, and needs `key-read`
-        /// for all of the prefix. Members before 0.4.0 respond with UNIMPLEMENTED.
+        /// Returns what `Rollback` would change now, or its error, and changes nothing. It is linearizable, and needs
+        /// `key-read` for all of the prefix.
         async fn preview_rollback(
             &self,
             request: tonic::Request<super::PreviewRollbackRequest>,

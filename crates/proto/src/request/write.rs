@@ -36,8 +36,8 @@ impl TryFrom<pb::RegisterRequest> for Register {
                 version: optional("version", message.version)?,
                 weight: convert::weight(message.weight)?.unwrap_or_default(),
                 locality: field::locality(message.region, message.zone)?,
-                metadata: convert::labels::whole_metadata(message.metadata)?,
-                tags: convert::labels::whole_tags(message.tags)?,
+                metadata: field::metadata(message.metadata)?,
+                tags: field::tags(message.tags)?,
                 holder: holder(message.owner, message.incarnation)?,
                 checks: convert::checks(message.checks)?,
             })?,
@@ -113,14 +113,8 @@ impl TryFrom<pb::UpdateRequest> for Update {
                     .map(|locality| field::locality(locality.region, locality.zone))
                     .transpose()
                     .map_err(|error| error.within("locality"))?,
-                metadata: message
-                    .metadata
-                    .map(|map| convert::labels::whole_metadata(map.entries))
-                    .transpose()?,
-                tags: message
-                    .tags
-                    .map(|set| convert::labels::whole_tags(set.tags))
-                    .transpose()?,
+                metadata: message.metadata.map(|map| field::metadata(map.entries)).transpose()?,
+                tags: message.tags.map(|set| field::tags(set.tags)).transpose()?,
             },
         })
     }

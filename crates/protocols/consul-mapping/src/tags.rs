@@ -1,11 +1,11 @@
 //! The tags of a service, which are a list of any texts in Consul, and a sorted set in an instance.
 //!
-//! The attributes repeat the list while that fits the limits of versions before 0.4.0, whose members and mirrors read
-//! it there. Otherwise they have only its order.
+//! The attributes repeat the list while the instance is small, and otherwise have only its order. Members of 0.4.0 write
+//! the same, so a repeated registration at another member is no change.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_model::{FeatureLevel, InstanceSpec, InvalidValue, Metadata, SpecParts, Tag, Tags, limits};
+use quorate_model::{InstanceSpec, InvalidValue, Metadata, SpecParts, Tag, Tags, limits};
 use serde::{Deserialize, Serialize};
 
 use crate::attributes::{Attributes, KEY};
@@ -37,13 +37,12 @@ pub fn registered(spec: &InstanceSpec, attributes: Option<&Attributes>) -> Vec<S
     tags
 }
 
-/// Completes `parts` with the metadata, the attributes and the tags of a service, in a form for `level` if it has one.
+/// Completes `parts` with the metadata, the attributes and the tags of a service.
 pub fn to_spec(
     parts: &SpecParts,
     meta: &BTreeMap<String, String>,
     attributes: &Attributes,
     list: &[String],
-    level: FeatureLevel,
 ) -> Result<InstanceSpec, InvalidValue> {
     let mut parts = parts.clone();
     // Spring Cloud Consul sends its zone as metadata.
@@ -76,15 +75,10 @@ pub fn to_spec(
     let all = sorted_set(list, limits::LARGE_TAGS_MAX, limits::LARGE_TAG_LEN_MAX);
     let repeated = || (small != list).then(|| list.to_vec());
     match build(&small, repeated(), Vec::new()).ok().filter(|it| !it.is_large()) {
-        Some(spec) if level < FeatureLevel::LARGE_INSTANCES || small == all => Ok(spec),
+        Some(spec) if small == all => Ok(spec),
         Some(_) => build(&all, repeated(), Vec::new()),
         None => build(&all, None, order(list, &all)),
     }
-}
-
-/// Whether the versions before 0.4.0 cannot store or show a service.
-pub fn is_large(spec: &InstanceSpec) -> bool {
-    spec.is_large() || attributes_of(spec).is_some_and(|it| !it.tag_order.is_empty())
 }
 
 /// The attributes in a spec, as they are stored.
@@ -118,14 +112,14 @@ mod tests {
         (0..count).rev().map(|number| format!("{number:0len$}")).collect()
     }
 
-    fn store(list: &[String], level: u8) -> InstanceSpec {
+    fn store(list: &[String]) -> InstanceSpec {
         let endpoint = Endpoint {
             address: "10.0.0.1".parse().unwrap(),
             port: "80".parse().unwrap(),
             protocol: None,
         };
-        let (parts, level) = (SpecParts::new(endpoint.into()), FeatureLevel::new(level));
-        to_spec(&parts, &BTreeMap::new(), &Attributes::default(), list, level).unwrap()
+        let parts = SpecParts::new(endpoint.into());
+        to_spec(&parts, &BTreeMap::new(), &Attributes::default(), list).unwrap()
     }
 
     fn read(spec: &InstanceSpec) -> Vec<String> {
@@ -137,19 +131,18 @@ mod tests {
         for (count, len) in [(60, 150), (120, 400), (300, 40)] {
             let mut tags = list(count, len);
             tags.extend([String::new(), "a\nb".to_owned(), tags[59].clone()]);
-            let spec = store(&tags, 4);
-            assert_eq!((spec.tags().len(), is_large(&spec)), (count.min(256), true));
+            let spec = store(&tags);
+            assert_eq!(spec.tags().len(), count.min(256));
             assert_eq!(read(&spec), tags);
         }
     }
 
     #[test]
-    fn list_that_fits_level_3_keeps_its_attributes_at_level_4() {
+    fn short_list_is_repeated_in_the_attributes() {
         let tags = list(120, 20);
-        let (old, new) = (store(&tags, 3), store(&tags, 4));
-        assert_eq!((is_large(&old), old.tags().len(), new.tags().len()), (false, 64, 120));
-        assert_eq!(old.metadata(), new.metadata());
-        assert_eq!(read(&new), tags);
+        let spec = store(&tags);
+        assert_eq!(spec.tags().len(), 120);
+        assert_eq!(attributes_of(&spec).unwrap().tags, Some(tags));
     }
 
     #[test]
@@ -159,7 +152,7 @@ mod tests {
                 tags: Some(Tags::parse(list(count, 3)).unwrap()),
                 ..InstancePatch::default()
             };
-            let spec = store(&list(120, 100), 4).patched(&patch).unwrap();
+            let spec = store(&list(120, 100)).patched(&patch).unwrap();
             assert_eq!(Tags::parse(read(&spec)).ok(), patch.tags);
         }
     }

@@ -31,7 +31,6 @@ use tokio_util::sync::CancellationToken;
 
 use index::Index;
 use read::{CACHE_LEN_MAX, ResponseCache};
-use write::Locks;
 
 pub use routes::routes;
 
@@ -66,7 +65,6 @@ struct Shared {
     key_responses: keys::ResponseCache,
     key_queries: keys::Counters,
     last_query_change: queries::LastChange,
-    locks: Locks,
     instances: InstanceClient,
     host: String,
     datacenter: Arc<str>,
@@ -84,7 +82,6 @@ pub fn router(parts: Parts) -> Router {
         key_responses: keys::ResponseCache::new(keys::CACHE_LEN_MAX),
         key_queries: keys::Counters::default(),
         last_query_change: queries::LastChange::default(),
-        locks: Locks::new(),
         instances: parts.instances,
         host: parts.host,
         datacenter: parts.datacenter.into(),

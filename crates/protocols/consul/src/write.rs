@@ -9,7 +9,4 @@ pub(crate) mod maintenance;
 mod plan;
 pub(crate) mod services;
 mod shared_ids;
-mod steps;
 mod store;
-
-pub(crate) use steps::Locks;

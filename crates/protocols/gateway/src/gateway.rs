@@ -26,6 +26,15 @@ use crate::{
 /// Bytes of unread responses: enough for eight of the longest `Resolve` responses. Normal load needs a few MiB.
 const UNREAD_LEN_MAX: usize = 128 << 20;
 
+/// The operations that a cluster serves below [`quorate_model::FeatureLevel::SERVED`].
+const UPGRADE_OPERATIONS: [&str; 5] = [
+    "Cluster.Status",
+    "Cluster.ListMembers",
+    "Cluster.RemoveMember",
+    "Cluster.GetUpgrade",
+    "Cluster.FinishUpgrade",
+];
+
 /// The configuration of a gateway.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settings {
@@ -248,6 +257,11 @@ impl Gateway {
         if *self.shared.removed.borrow() {
             let message = "this member was removed from the cluster and is shutting down: use another member";
             return Err(Error::new(Reason::Removed, message));
+        }
+        if let Some(obstacle) = self.shared.registry.upgrade_obstacle()
+            && !UPGRADE_OPERATIONS.contains(&operation.name)
+        {
+            return Err(Error::new(Reason::NotReady, obstacle));
         }
         if credentials.connection.is_some_and(ClientConnection::is_surplus) && !operation.is_for_operators {
             let message = "this member has reached its limit of connections: use another member";

@@ -51,11 +51,6 @@ pub enum NodeError {
     /// The cluster rejected the join request.
     #[error("joining the cluster failed: {0}")]
     NotAdmitted(PeerRequestError),
-    /// The cluster rejected the join request of a node with `rejoin`.
-    #[error(
-        "joining the cluster failed: {0} (`rejoin` replaces a member only if the members have version 0.3.0 or later)"
-    )]
-    NotReadmitted(PeerRequestError),
     /// The name in `replace` is not that of exactly one member.
     #[error("--replace: {}", .0.problem())]
     UnknownReplaced(InvalidValue),

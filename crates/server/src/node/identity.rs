@@ -10,9 +10,7 @@ use quorate_tls::TlsMode;
 use tokio::time::sleep;
 
 use super::{
-    NodeError, Parts, cluster_formation,
-    replacement::{Replacement, without_warning},
-    startup_peer_server::StartupPeerServer,
+    NodeError, Parts, cluster_formation, replacement::Replacement, startup_peer_server::StartupPeerServer,
     waiting::Waiting,
 };
 use crate::{BootstrapRule, Config, Formation, JoinRole, StartMode};
@@ -97,7 +95,7 @@ async fn join(
         };
         let problems = match &joined {
             Ok(identity) => return Ok(*identity),
-            Err(problems) => without_warning(problems),
+            Err(problems) => problems,
         };
         if let Some(replacement) = &mut replacement
             && replacement.record_round(problems, parts.clock.now())
@@ -125,7 +123,7 @@ async fn successor_of(
     for (address, response) in identify_all(connector, addresses, NAMES_TIMEOUT).await {
         match response {
             // A node that is starting has applied nothing.
-            Ok(report) if report.applied.get() == 0 && report.name.is_some() => {
+            Ok(report) if report.applied.get() == 0 => {
                 problems.push(format!("{address} is starting"));
             }
             Ok(report) => reports.push(report),
@@ -154,11 +152,7 @@ pub(super) async fn request_to_join(
                 return Ok(Ok(identity));
             }
             Err(refused @ PeerRequestError::Refused { .. }) => {
-                return Err(if applicant.rejoins {
-                    NodeError::NotReadmitted(refused)
-                } else {
-                    NodeError::NotAdmitted(refused)
-                });
+                return Err(NodeError::NotAdmitted(refused));
             }
             Err(error @ (PeerRequestError::Unreachable { .. } | PeerRequestError::Postponed { .. })) => {
                 problems.push(error.to_string());

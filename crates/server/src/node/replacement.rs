@@ -15,17 +15,8 @@ const GIVE_UP_AFTER: Duration = Duration::from_secs(10);
 /// One round of requests can take all of that time if an address does not respond.
 const ROUNDS_MIN: u32 = 3;
 
-/// The phrases with which leaders postpone the replacement of a running member. The response has no code for it.
-const RUNNING_PHRASES: [&str; 4] = [
-    "too short for a replacement",
-    "so it is running",
-    // Version 0.1.0.
-    "too short a time to take its place",
-    "so it is not gone",
-];
-
-/// Begins the end of that response, which applies only to nodes before version 0.4.0.
-const WARNING_FOR_OLDER_NODES: &str = "; until this node is stopped";
+/// The phrases with which leaders postpone the replacement of a running member. Those of 0.4.0 send no code for it.
+const RUNNING_PHRASES: [&str; 2] = ["too short for a replacement", "so it is running"];
 
 /// An attempt to replace a member.
 pub(super) struct Replacement {
@@ -99,13 +90,6 @@ impl Replacement {
         waiting.report(&reason);
         pending::<()>().await;
     }
-}
-
-/// The `problems` of a round, up to a warning that does not apply to this node.
-pub(super) fn without_warning(problems: &str) -> &str {
-    problems
-        .split_once(WARNING_FOR_OLDER_NODES)
-        .map_or(problems, |(before, _)| before)
 }
 
 #[cfg(test)]

@@ -85,8 +85,7 @@ impl PeerConnector {
     }
 }
 
-/// Whether one side refused TLS or a certificate. Otherwise, the connection was interrupted. The first release responds
-/// to a handshake with the first frame of HTTP/2, which counts as a refusal.
+/// Whether one side refused TLS or a certificate. Otherwise, the connection was interrupted.
 fn is_refusal(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::InvalidData
 }

@@ -3,7 +3,7 @@
 use std::fs;
 
 use quorate_model::Liveness;
-use quorate_tests::{Cluster, ProcessEnvironment, Release, SETTLED_WITHIN, ensure, eventually};
+use quorate_tests::{Cluster, ProcessEnvironment, SETTLED_WITHIN, ensure, eventually};
 use rustix::process::Signal;
 
 use super::Guarded;
@@ -12,7 +12,7 @@ use crate::{
         directory::{agent, stop, write_service},
         instances, new_directory, wait_for_log, wait_for_states, write,
     },
-    security::access::setup::{create_token, enforce, revoke, set_role},
+    security::access::setup::{revoke, set_role},
 };
 
 #[tokio::test]
@@ -36,49 +36,6 @@ async fn guard_keeps_no_denied_or_deleted_service_after_a_restart_at_another_add
 }
 
 #[tokio::test]
-#[ignore = "long: upgrades"]
-async fn guard_keeps_no_service_that_was_deleted_during_an_upgrade_with_another_ttl() {
-    let Some(release) = Release::two() else { return };
-    let guarded = Guarded::start().await;
-    let directory = guarded.cluster.files().join("services");
-    write_service(&directory, "kept", 0, "true", ("1s", "30s"));
-    guarded.issue("wide", 0).await;
-    let old = guarded.agent_in(&release.environment(), "old", &["--ttl=3s"]);
-    wait_for_log(&old, "registered default/kept/").await;
-    guarded.wait_for_returned(&[Liveness::Live]).await;
-    stop(old).await;
-    guarded.wait_for_returned(&[Liveness::Suspect]).await;
-    fs::remove_file(directory.join("web.toml")).unwrap();
-    let _new = guarded.agent_with_ttl("new", "1h");
-    guarded.wait_for_returned(&[]).await;
-}
-
-#[tokio::test]
-#[ignore = "long: upgrades"]
-async fn guard_keeps_no_deleted_service_of_a_released_agent_whose_token_is_widened() {
-    let Some(release) = Release::two() else { return };
-    for last in [release.environment(), ProcessEnvironment::default()] {
-        let guarded = Guarded::start().await;
-        let directory = guarded.cluster.files().join("services");
-        write_service(&directory, "kept", 0, "true", ("1s", "30s"));
-        set_role(&guarded.admin, "web", &["register default/web"]).await;
-        for (role, names) in [("wide", &["web", "kept"][..]), ("web", &["web"])] {
-            guarded.issue(role, 0).await;
-            let running = guarded.agent_in(&release.environment(), role, &["--ttl=3s"]);
-            for name in names {
-                wait_for_log(&running, &format!("registered default/{name}/")).await;
-            }
-            stop(running).await;
-        }
-        guarded.wait_for_returned(&[Liveness::Suspect]).await;
-        fs::remove_file(directory.join("web.toml")).unwrap();
-        guarded.issue("wide", 0).await;
-        let _third = guarded.agent_in(&last, "third", &["--ttl=3s"]);
-        guarded.wait_for_returned(&[]).await;
-    }
-}
-
-#[tokio::test]
 #[ignore = "long: agent"]
 async fn agent_that_returns_to_an_earlier_ttl_with_a_narrower_token_has_a_lease_with_that_ttl() {
     let guarded = Guarded::start().await;
@@ -96,38 +53,6 @@ async fn agent_that_returns_to_an_earlier_ttl_with_a_narrower_token_has_a_lease_
         stop(running).await;
     }
     guarded.wait_for_returned(&[Liveness::Suspect]).await;
-}
-
-#[tokio::test]
-#[ignore = "long: upgrades"]
-async fn denied_service_does_not_block_the_others_at_a_member_without_atomic_batches() {
-    let Some(release) = Release::one() else { return };
-    let mut cluster = Cluster::empty();
-    let addresses = cluster.addresses(1);
-    let member = cluster.add_with(release.environment(), addresses, &["--bootstrap".to_owned()]);
-    member.wait_ready().await;
-    let directory = new_directory(&cluster, "services");
-    // This release accepts no results of checks in a batch.
-    for name in ["a", "web"] {
-        write(
-            &directory,
-            &format!("{name}.toml"),
-            &format!("[service]\nname = '{name}'\nport = 80"),
-        );
-    }
-    let admin = enforce(&cluster).await;
-    set_role(&admin, "wide", &["register default/*"]).await;
-    let reader = create_token(&admin, &["admin"], 0).await.secret;
-    let guarded = Guarded { cluster, admin, reader };
-    guarded.issue("wide", 0).await;
-    let running = guarded.agent("agent");
-    wait_for_log(&running, "registered default/a/").await;
-    let before = guarded.wait_for_lease().await;
-    set_role(&guarded.admin, "wide", &["register default/web"]).await;
-    eventually(SETTLED_WITHIN, "the instance is on another lease", async || {
-        ensure(guarded.wait_for_lease().await != before, running.log())
-    })
-    .await;
 }
 
 #[tokio::test]

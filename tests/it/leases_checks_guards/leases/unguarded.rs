@@ -1,8 +1,8 @@
 //! Unguarded leases on real members.
 
-use quorate_client::{Client, Error, LeaseOptions, Reason, Write};
+use quorate_client::{Client, Error, LeaseOptions, Write};
 use quorate_model::{GuardScope, GuardTime, Incarnation, LeaseId, Renewal};
-use quorate_tests::{Cluster, ProcessEnvironment, READY_WITHIN, Release, ensure, eventually, id, service};
+use quorate_tests::{Cluster, READY_WITHIN, ensure, eventually, id, service};
 use serde_json::json;
 
 use super::{TTL, available, renew, ttl, with_lease};
@@ -41,8 +41,8 @@ async fn unguarded_instances_leave_under_a_guard_and_only_a_renewal_brings_them_
     assert!(guards.len() == 1 && guards[0].leased == 0, "{guards:?}");
 
     assert_eq!(grant(&cluster.client()).await.unwrap(), lease);
-    let report = client.lease_report(lease).await.unwrap().value;
-    assert!(report.unguarded && report.state.lapsed, "{report:?}");
+    let report = client.get_lease(lease).await.unwrap().value;
+    assert!(report.unguarded && report.lapsed, "{report:?}");
     let shown = cluster.run_ok(&["lease", "show", &lease.to_string()]).await;
     assert!(shown.contains("unguarded, 20 instances"), "{shown}");
     assert_eq!(renew(&client, lease).await, Renewal::Revived);
@@ -75,25 +75,4 @@ async fn repeated_grant_writes_no_log_entry_and_kinds_of_leases_do_not_mix() {
     for (path, incarnation) in [("/v1/leases", 1), ("/v1/unguarded-leases", 2)] {
         assert_eq!(grant(path, incarnation).await.reason(), "INVALID_ARGUMENT", "{path}");
     }
-}
-
-#[tokio::test]
-async fn released_member_and_unfinished_upgrade_grant_no_unguarded_lease() {
-    let Some(release) = Release::one() else { return };
-    let mut cluster = Cluster::empty();
-    cluster.add_with(release.environment(), cluster.addresses(1), &["--bootstrap".to_owned()]);
-    let member = cluster.member(1);
-    member.wait_ready().await;
-    let refusal = async || grant(member.client()).await.unwrap_err().reason();
-    assert_eq!(refusal().await, Some(Reason::Unimplemented));
-
-    member.terminate().await;
-    member.set_environment(ProcessEnvironment::default());
-    member.start();
-    member.wait_ready().await;
-    assert_eq!(refusal().await, Some(Reason::UpgradePending));
-    assert_eq!(member.client().list_leases(false).await.unwrap().value, []);
-
-    cluster.run_ok(&["upgrade", "finish"]).await;
-    grant(member.client()).await.unwrap();
 }

@@ -167,21 +167,6 @@ async fn instances_stay_if_one_of_three_or_two_of_five_members_cannot_reach_them
 }
 
 #[tokio::test]
-#[ignore = "long: upgrades"]
-async fn probes_are_confirmed_beside_a_member_of_version_0_3_0() {
-    let Some(release) = Release::two() else { return };
-    let Some(site) = Site::start(3, Some(release)).await else {
-        return;
-    };
-    site.drop_responses(2);
-    let instances = [site.add("new", &[2, 1]).await];
-    site.wait_until_named(3, &[2]).await;
-    // Only the older member reaches the instance now, and it confirms nothing.
-    site.drop_responses(3);
-    site.wait_for_all(&instances, Health::Critical).await;
-}
-
-#[tokio::test]
 #[ignore = "long: partial"]
 async fn checks_leave_a_member_that_responds_but_cannot_call_the_leader() {
     let Some(site) = Site::start(3, None).await else {

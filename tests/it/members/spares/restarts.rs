@@ -27,7 +27,7 @@ async fn roll(cluster: &Cluster, numbers: &[u64], environment: &ProcessEnvironme
 #[tokio::test]
 #[ignore = "long: spares"]
 async fn upgrade_and_rolling_restart_cause_no_replacement() {
-    let Some(release) = Release::two() else { return };
+    let Some(release) = Release::last() else { return };
     let mut cluster = rolling::start(&release).await;
     let delay = format!("{}s", LONG_DELAY.as_secs());
     let environment = ProcessEnvironment {

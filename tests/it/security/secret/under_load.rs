@@ -146,7 +146,7 @@ async fn start_released(cluster: &mut Cluster, environment: &ProcessEnvironment,
 #[tokio::test]
 #[ignore = "long: upgrades"]
 async fn no_call_fails_while_an_open_cluster_of_the_last_release_is_upgraded_and_closed() {
-    let Some(release) = Release::three() else { return };
+    let Some(release) = Release::last() else { return };
     let mut cluster = Cluster::empty();
     start_released(&mut cluster, &release.environment(), &Client::builder()).await;
     let plain_workers = SessionWorkers::start_with(WORKERS, seed(), |number| builder(&cluster, number)).await;
@@ -175,7 +175,7 @@ async fn cluster_with_certificates_and_tokens_of_the_last_release_upgrades_witho
     if !crate::dns::resolvers::is_isolated_as(name, &[]).await {
         return;
     }
-    let Some(release) = Release::three() else { return };
+    let Some(release) = Release::last() else { return };
     let mut cluster = Cluster::empty();
     let ip = cluster.addresses(1).client.ip().to_string();
     let certificates = Certificates::create(&cluster.files().join("tls"), &[ip], &Authority::new("all"));

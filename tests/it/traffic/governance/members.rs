@@ -1,6 +1,6 @@
 //! The callers of several members, also while a member is silent, older or has dropped records.
 
-use quorate_tests::{Cluster, Finished, READY_WITHIN, Release, SETTLED_WITHIN, ensure, eventually, run, service};
+use quorate_tests::{Cluster, Finished, READY_WITHIN, SETTLED_WITHIN, ensure, eventually, run, service};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -93,28 +93,6 @@ async fn stopped_member_is_named_as_silent_and_its_callers_return_with_it() {
         ensure(is_complete, page.to_string())
     })
     .await;
-}
-
-#[tokio::test]
-#[ignore = "long: clusters"]
-async fn member_of_a_release_is_named_as_too_old() {
-    for release in [Release::zero(), Release::one()].into_iter().flatten() {
-        let mut cluster = Cluster::empty();
-        let (environment, addresses) = (release.environment(), cluster.addresses(1));
-        let old = cluster.add_with(environment, addresses, &["--bootstrap".to_owned()]);
-        old.wait_ready().await;
-        cluster.join(&[1]).wait_ready().await;
-        let api = HttpApi::of(cluster.member(2));
-        register(&api, "web", 1, json!({})).await;
-        look_up(&api, "shop", "").await;
-
-        let partial = page(&api, "web").await;
-        assert_eq!(members(&partial), ["1 unsupported false", "2 observing false"]);
-        assert_eq!(texts(&partial["callers"], "/name"), ["shop"]);
-        assert_eq!(partial["observedMs"], Value::Null);
-        let text = run_at(&cluster, 2).await.exited_with(0).stdout;
-        assert!(text.contains("shop") && text.contains("is too old"), "{text}");
-    }
 }
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! The minimum of available instances.
 
 use futures::future::join_all;
-use quorate_tests::{Cluster, ProcessEnvironment, Release, report_figure};
+use quorate_tests::{Cluster, report_figure};
 use serde_json::json;
 
 use super::{change, register, resolve, run_ok, set_minimum};
@@ -112,42 +112,4 @@ async fn owners_deregistrations_consul_clients_and_unavailable_instances_are_exe
     assert_refused(&change(&api, "web", 4, "disable").await);
     set_minimum(&api, "web", 0).await;
     change(&api, "web", 4, "disable").await.ok();
-}
-
-#[tokio::test]
-async fn before_the_upgrade_is_finished_force_is_an_ordinary_write_and_a_minimum_is_refused() {
-    let Some(release) = Release::one() else { return };
-    let mut cluster = Cluster::empty();
-    cluster.add_with(release.environment(), cluster.addresses(1), &["--bootstrap".to_owned()]);
-    let (member, api) = (cluster.member(1), HttpApi::of(cluster.member(1)));
-    member.wait_ready().await;
-    for number in 1..=4 {
-        register(&api, "web", number, json!({})).await;
-    }
-    let set = ["service", "set", "web", "--min-available=2"];
-    // The released member ignores the field.
-    let ignored = cluster.run(&set).await;
-    assert_ne!(ignored.code(), Some(0), "{ignored:#?}");
-    run_ok(&cluster, "drain web --id=1 --force").await;
-
-    let restart = async |environment| {
-        member.terminate().await;
-        member.set_environment(environment);
-        member.start();
-        member.wait_ready().await;
-    };
-    restart(ProcessEnvironment::default()).await;
-    let refused = cluster.run(&set).await;
-    assert_ne!(refused.code(), Some(0), "{refused:#?}");
-    refused.assert_stderr_line(&["upgrade finish"]);
-    run_ok(&cluster, "disable web --id=2 --force").await;
-    run_ok(
-        &cluster,
-        "override set web --id=3 --disable --reason=test --force --in-advance",
-    )
-    .await;
-
-    // The released version can still apply these entries.
-    restart(release.environment()).await;
-    assert_eq!(resolve(&HttpApi::of(member), "web").await, ["4"]);
 }

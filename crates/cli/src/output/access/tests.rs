@@ -125,6 +125,9 @@ fn token_commands_print_their_result() {
     assert!(!without.contains("qrt_"), "{without}");
     check(
         "token-revoke",
-        &TokenRevokedView::from(&response(TokenRevoked { existed: true })),
+        &TokenRevokedView::from(&response(TokenRevoked {
+            existed: true,
+            sessions: 0,
+        })),
     );
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_client::{ClusterResponse, Error, Reason, keys::Written};
+use quorate_client::{ClusterResponse, Error, keys::Written};
 use quorate_model::{
     Revision,
     keys::{KeyName, KeyRange, limits::CHANGES_MAX},
@@ -99,7 +99,7 @@ async fn check_prefix(
             Err(Failure::Usage(format!("nothing was done: {}", ambiguity(range))))
         }
         Ok(preview) => Ok((preview.value.skipped_keys, preview.value.changed as usize > CHANGES_MAX)),
-        Err(error) if needs_check && error.reason() != Some(Reason::Unimplemented) => Err(context.failure(&error)),
+        Err(error) if needs_check => Err(context.failure(&error)),
         Err(error) => Ok((Vec::new(), matches!(error, Error::Deadline { .. }))),
     }
 }

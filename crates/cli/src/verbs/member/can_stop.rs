@@ -9,8 +9,8 @@ use std::{
     time::Duration,
 };
 
-use quorate_client::{Builder, Error, Header, Member, MemberList, MemberReport, Reason, TargetRole};
-use quorate_model::{Consistency, FeatureLevel, LogIndex, MemberId, MemberRef, Term};
+use quorate_client::{Builder, Error, Header, Member, MemberList, TargetRole};
+use quorate_model::{Consistency, LogIndex, MemberId, MemberRef, Term};
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep},
@@ -20,7 +20,7 @@ use super::{Context, POLL_INTERVAL, find_name};
 use crate::{
     args::CanStopArgs,
     failure::Failure,
-    output::{CanStopView, ProgressLine, count_text, member_label, print_message, set_member_names},
+    output::{CanStopView, ProgressLine, count_text, member_label, set_member_names},
 };
 
 /// The timeout of the read. A voter that is down delays the command by this time.
@@ -46,8 +46,6 @@ struct Probe {
     members_index: LogIndex,
     /// The messages of the [`FAULTS`] that it reports, by the sick member.
     faults: BTreeMap<MemberId, String>,
-    /// Whether its version can test its disk and long messages.
-    has_self_test: bool,
     disk_problem: Option<String>,
     /// For each peer that it has tested, why the link has not passed.
     link_problems: BTreeMap<MemberId, Option<String>>,
@@ -58,8 +56,6 @@ struct Decision {
     stopping: BTreeSet<MemberId>,
     /// The reasons against stopping these members.
     reasons: Vec<String>,
-    /// The remaining voters without a self-test.
-    older_voters: Vec<MemberId>,
 }
 
 /// The input of the decision.
@@ -97,26 +93,17 @@ pub(super) async fn run(context: &Context, args: &CanStopArgs) -> Result<(), Fai
     if !decision.reasons.is_empty() {
         return Err(Failure::Failed(decision.reasons.join("; ")));
     }
-    for id in decision.older_voters {
-        print_message(format_args!(
-            "warning: member {} runs a version before 0.4.0, which cannot test its disk or the loss of packets",
-            member_label(id.get())
-        ));
-    }
     Ok(())
 }
 
 async fn check(context: &Context, args: &CanStopArgs) -> Result<Decision, Failure> {
     let failure = |error: Error| context.failure(&error);
-    let before = context.client.member_report().await.map_err(failure)?;
+    let before = context.client.list_members().await.map_err(failure)?;
     set_member_names(before.value.names.clone());
-    let members = &before.value.list.members;
+    let members = &before.value.members;
     if members.iter().all(|member| member.matched_index.is_none()) {
         let problem = "the state of the members is hidden: use a token with `cluster-read`";
         return Err(Failure::Failed(problem.to_owned()));
-    }
-    if !args.zone.is_empty() && before.value.details.values().all(|it| it.zone.is_none()) {
-        require_zones(context).await?;
     }
     let stopping = select(&before.value, args)?;
     let (mut pending, mut probes) = (JoinSet::new(), BTreeMap::new());
@@ -136,34 +123,17 @@ async fn check(context: &Context, args: &CanStopArgs) -> Result<Decision, Failur
     let after = context.client.list_members().await.map_err(failure)?.value;
     let evidence = Evidence {
         leader: known_leader(&before.header),
-        before: before.value.list,
+        before: before.value,
         after,
         probes,
     };
-    let probes = evidence.probes.iter();
-    let older = probes.filter(|(_, probe)| probe.as_ref().is_ok_and(|it| !it.has_self_test));
     Ok(Decision {
         reasons: evidence.reasons(&stopping),
         stopping,
-        older_voters: older.map(|(id, _)| *id).collect(),
     })
 }
 
-/// Fails if the feature level is too low for the cluster to record the configured zones.
-async fn require_zones(context: &Context) -> Result<(), Failure> {
-    let status = context.client.upgrade_status().await;
-    let level = status.map_err(|error| context.failure(&error))?.value.level;
-    if level >= FeatureLevel::SPARES {
-        return Ok(());
-    }
-    Err(Failure::NotFound(format!(
-        "zones need feature level {}, and the cluster uses level {level}: select the members by id until `quorate \
-         upgrade finish`",
-        FeatureLevel::SPARES
-    )))
-}
-
-fn select(report: &MemberReport, args: &CanStopArgs) -> Result<BTreeSet<MemberId>, Failure> {
+fn select(report: &MemberList, args: &CanStopArgs) -> Result<BTreeSet<MemberId>, Failure> {
     let mut selected = BTreeSet::new();
     for member in &args.members {
         selected.insert(match member {
@@ -195,20 +165,9 @@ async fn probe(builder: Builder, voter: Member) -> Result<Probe, String> {
     // Every token may list guards.
     let read = reader.with_consistency(Consistency::Linearizable).list_guards().await;
     let read = read.map_err(|error| format!("does not respond to a linearizable read: {error}"))?;
-    let tested = client.self_test().await;
-    let has_self_test = tested.is_ok();
-    let (header, disk_problem, link_problems) = match tested {
-        Ok(tested) => (tested.header, tested.value.disk_problem, tested.value.link_problems),
-        Err(error) if error.reason() == Some(Reason::Unimplemented) => {
-            let status = client.upgrade_status().await.map_err(untested)?;
-            let peers = status.value.members.into_iter();
-            let links = peers.map(|peer| (peer.id, peer.supported_level.is_none().then_some(peer.problem)));
-            (status.header, None, links.collect())
-        }
-        Err(error) => return Err(untested(error)),
-    };
-    let report = client.status_report().await.map_err(untested)?;
-    if [read.header.member_id, header.member_id, report.header.member_id] != [voter.id; 3] {
+    let tested = client.self_test().await.map_err(untested)?;
+    let report = client.status().await.map_err(untested)?;
+    if [read.header.member_id, tested.header.member_id, report.header.member_id] != [voter.id; 3] {
         return Err(format!("cannot be tested at {address}: another member responds there"));
     }
     let faults = report
@@ -216,7 +175,7 @@ async fn probe(builder: Builder, voter: Member) -> Result<Probe, String> {
         .problems
         .iter()
         .filter(|it| FAULTS.contains(&it.kind.as_str()));
-    let status = &report.value.status;
+    let status = &report.value;
     Ok(Probe {
         leader: known_leader(&report.header),
         is_ready: status.ready,
@@ -224,9 +183,8 @@ async fn probe(builder: Builder, voter: Member) -> Result<Probe, String> {
         applied_index: status.applied_index,
         members_index: report.header.members_index,
         faults: faults.filter_map(|it| Some((it.member?, it.message.clone()))).collect(),
-        has_self_test,
-        disk_problem,
-        link_problems,
+        disk_problem: tested.value.disk_problem,
+        link_problems: tested.value.link_problems,
     })
 }
 

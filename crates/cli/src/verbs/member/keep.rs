@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, time::Duration};
 
-use quorate_client::{ClusterResponse, Member, MemberList, MemberReport, TargetRole};
+use quorate_client::{ClusterResponse, Member, MemberList, TargetRole};
 use quorate_model::MemberAddress;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -54,11 +54,11 @@ pub(super) async fn run(context: &Context, args: &KeepArgs) -> Result<(), Failur
                     wait_for_kept(context, args, &kept).await?;
                 }
                 if args.demote {
-                    let response = context.send(context.client.demote_member_report(member.id)).await;
-                    response.map(print_warnings).map(drop)
+                    let response = context.send(context.client.demote_member(member.id)).await;
+                    response.map(|it| print_warnings(&it.value.warnings))
                 } else {
-                    let response = context.send(context.client.remove_member_report(member.id)).await;
-                    response.map(print_warnings).map(drop)
+                    let response = context.send(context.client.remove_member(member.id)).await;
+                    response.map(|it| print_warnings(&it.value.warnings))
                 }
             };
             if let Err(failure) = Box::pin(changing).await {
@@ -85,8 +85,8 @@ fn is_permanent_learner(member: &Member) -> bool {
     !member.voter && member.calling == TargetRole::Learner
 }
 
-fn is_spare(member: &Member, report: &MemberReport) -> bool {
-    report.details.get(&member.id).is_some_and(|details| details.spare)
+fn is_spare(member: &Member, list: &MemberList) -> bool {
+    list.details.get(&member.id).is_some_and(|details| details.spare)
 }
 
 /// Lists the members. Fails if one of `kept` is a spare: the member that has taken its vote would be removed.
@@ -94,17 +94,16 @@ async fn list_without_kept_spare(
     context: &Context,
     kept: &[MemberAddress],
 ) -> Result<ClusterResponse<MemberList>, Failure> {
-    let ClusterResponse { header, value: report } = context.send(context.client.member_report()).await?;
-    let is_kept_spare = |member: &&Member| kept.contains(&member.peer_address) && is_spare(member, &report);
-    if let Some(spare) = report.list.members.iter().find(is_kept_spare) {
+    let response = context.send(context.client.list_members()).await?;
+    let is_kept_spare = |member: &&Member| kept.contains(&member.peer_address) && is_spare(member, &response.value);
+    if let Some(spare) = response.value.members.iter().find(is_kept_spare) {
         return Err(Failure::Failed(format!(
             "member {} is a spare, and another member may have taken its vote: list the current voters, see \
              `quorate member list --output wide`",
             member_label(spare.id.get())
         )));
     }
-    let value = report.list;
-    Ok(ClusterResponse { header, value })
+    Ok(response)
 }
 
 fn is_surplus(member: &Member, args: &KeepArgs, kept: &[MemberAddress]) -> bool {
@@ -117,14 +116,14 @@ fn needs_promotion(member: &Member, args: &KeepArgs, kept: &[MemberAddress]) -> 
 
 /// Whether an interrupted deployment is known to have left members to promote or to remove.
 async fn has_unfinished_change(context: &Context, args: &KeepArgs, kept: &[MemberAddress]) -> bool {
-    let Ok(Ok(response)) = timeout(SEARCH_TIMEOUT, context.client.member_report()).await else {
+    let Ok(Ok(response)) = timeout(SEARCH_TIMEOUT, context.client.list_members()).await else {
         output::print_message("the members cannot be listed, and were not checked");
         return false;
     };
     let is_unfinished = |member: &Member| {
         is_surplus(member, args, kept) || (needs_promotion(member, args, kept) && !is_spare(member, &response.value))
     };
-    response.value.list.members.iter().any(is_unfinished)
+    response.value.members.iter().any(is_unfinished)
 }
 
 /// Waits until the surplus members have been silent for [`STOPPED_AFTER`] during this call.
@@ -193,8 +192,13 @@ async fn wait_for_kept(
                 .rfind(|member| member.peer_address == *address);
             if let Some(learner) = newest.filter(|member| needs_promotion(member, args, kept)) {
                 // The leader refuses until the learner has caught up.
-                let promoted = Box::pin(context.client.promote_member_report(learner.id)).await;
-                problems.extend(promoted.map(print_warnings).err().map(|error| error.to_string()));
+                let promoted = Box::pin(context.client.promote_member(learner.id)).await;
+                problems.extend(
+                    promoted
+                        .map(|it| print_warnings(&it.value.warnings))
+                        .err()
+                        .map(|error| error.to_string()),
+                );
             } else {
                 problems.extend(obstacle(&response, address, elapsed)?);
             }

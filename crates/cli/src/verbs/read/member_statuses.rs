@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_client::{ClusterResponse, Error, StatusReport};
+use quorate_client::{ClusterResponse, Error, Status};
 use quorate_model::MemberAddress;
 use tokio::{task::JoinSet, time::Instant};
 
@@ -11,7 +11,7 @@ use crate::{failure::Failure, output::MemberStatuses, verbs::Context};
 /// The timeout of each request. A member that is down delays the command by this time.
 const REQUEST_TIMEOUT_MAX: Duration = Duration::from_secs(1);
 
-type Report = ClusterResponse<StatusReport>;
+type Report = ClusterResponse<Status>;
 
 /// At most one request to each address.
 #[derive(Default)]
@@ -26,7 +26,7 @@ pub(in crate::verbs) async fn all_statuses(context: &Context) -> Result<(Report,
     // These requests begin at once, so that the command waits only once for a first endpoint that is silent.
     let (mut requests, started) = (StatusRequests::default(), Instant::now());
     requests.send(context, &context.endpoints);
-    let first = context.status_report().await?;
+    let first = context.status().await?;
     if started.elapsed() > 2 * REQUEST_TIMEOUT_MAX {
         // Their results are outdated: the cluster may have started in the meantime.
         requests = StatusRequests::default();
@@ -71,7 +71,7 @@ impl StatusRequests {
             self.requested.push(address.clone());
             let builder = context.builder.clone().endpoints([address.clone()]).discover(false);
             let client = builder.deadline(context.timeout.min(REQUEST_TIMEOUT_MAX)).build();
-            let (address, report) = (address.clone(), async { client?.status_report().await });
+            let (address, report) = (address.clone(), async { client?.status().await });
             self.pending.spawn(async { (address, report.await) });
         }
     }

@@ -55,8 +55,8 @@ fn check_tls(files: &TlsFiles, language: Option<Language>) -> Result<(), Failure
     }
     if files.ca.is_some() || files.identity.is_some() {
         output::print_message(
-            "gRPC for Java ignores the TLS files, and sends no client certificate: give the members own certificates, \
-             and add their CA to the trust store of the JVM",
+            "gRPC for Java ignores the TLS files, and sends no client certificate: give its JVM a trust store with \
+             the CA of the members, see docs/xds.md#grpc-java",
         );
     }
     Ok(())

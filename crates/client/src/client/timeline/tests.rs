@@ -10,7 +10,7 @@ use quorate_model::MemberAddress;
 use quorate_proto::cluster::governance_server::{Governance, GovernanceServer};
 use tokio::task::JoinSet;
 use tokio_stream::wrappers::TcpListenerStream;
-use tonic::{Request, transport::Server};
+use tonic::{Request, Response, Status, transport::Server};
 
 use super::*;
 use crate::testing::header;
@@ -85,13 +85,6 @@ fn page(revisions: &[u64], next: &str, last_revision: u64) -> pb::ListEventsResp
     }
 }
 
-fn old_page() -> pb::ListEventsResponse {
-    pb::ListEventsResponse {
-        filters_applied: false,
-        ..page(&[1], "", 0)
-    }
-}
-
 fn revisions(timeline: &Timeline) -> Vec<u64> {
     timeline.events.iter().map(|event| event.revision.get()).collect()
 }
@@ -114,17 +107,6 @@ async fn pages_are_joined_in_order_up_to_the_limit() {
 }
 
 #[tokio::test]
-async fn member_that_ignores_filters_or_needs_a_service_is_reported_as_old() {
-    let refusal = Reason::InvalidArgument.status("service: invalid service name: it is empty");
-    let (client, _, _tasks) = start(vec![Ok(old_page()), Err(refusal)]);
-    for _ in 0..2 {
-        let error = client.timeline(&EventQuery::default()).await.unwrap_err();
-        assert_eq!(error.reason(), Some(Reason::Unimplemented));
-        assert!(error.to_string().contains("before 0.4.0"), "{error}");
-    }
-}
-
-#[tokio::test]
 async fn follower_keeps_its_position_through_failures_and_ends_at_a_restore() {
     let mut restored = page(&[30], "", 30);
     restored.header.as_mut().unwrap().epoch = 9;
@@ -132,7 +114,6 @@ async fn follower_keeps_its_position_through_failures_and_ends_at_a_restore() {
         Ok(page(&[4], "", 5)),
         Ok(page(&[6, 7], "a", 6)),
         Err(Reason::Stopping.status("stopping")),
-        Ok(old_page()),
         Ok(page(&[7], "", 9)),
         Ok(page(&[], "", 8)),
         Ok(restored),
@@ -142,6 +123,6 @@ async fn follower_keeps_its_position_through_failures_and_ends_at_a_restore() {
         assert_eq!(revisions(&follower.next().await.unwrap().value), expected);
     }
     assert_eq!(follower.next().await.unwrap_err().reason(), Some(Reason::EpochMismatch));
-    let expected = "0//1000 5//1000 5/a/1000 5/a/1000 5/a/1000 9//1000 9//1000";
+    let expected = "0//1000 5//1000 5/a/1000 5/a/1000 9//1000 9//1000";
     assert_eq!(member.requests.lock().unwrap().join(" "), expected);
 }

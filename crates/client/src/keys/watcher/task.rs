@@ -275,9 +275,9 @@ impl Task {
     }
 }
 
-/// Whether any member would reject the watch. During an upgrade, another member may implement it.
+/// Whether any member would reject the watch.
 fn is_rejection(error: &Error) -> bool {
-    matches!(error, Error::Refused { .. } | Error::AccessDenied { .. }) && error.reason() != Some(Reason::Unimplemented)
+    matches!(error, Error::Refused { .. } | Error::AccessDenied { .. })
 }
 
 fn violation(member: &MemberChannel, problem: String) -> Error {

@@ -66,7 +66,10 @@ impl SavedState {
     /// Writes the state to the storage of a new data directory, so that a node which starts from it leads the cluster
     /// `new`. Durable on return. Returns a summary of the restored state.
     pub async fn restore(self, new: &NewCluster, log: &Log, snapshots: &SnapshotStore) -> io::Result<SnapshotSummary> {
-        let state = self.state.into_restored(new.cluster_id, new.epoch, new.wall_ms);
+        let state = self
+            .state
+            .into_upgraded()
+            .into_restored(new.cluster_id, new.epoch, new.wall_ms);
         let (position, membership) = (NewCluster::position(), new.membership()?);
         log.raise_feature_level(state.feature_level()).await?;
         let store = SnapshotCache::new(snapshots.clone());

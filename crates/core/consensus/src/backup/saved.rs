@@ -2,9 +2,7 @@
 
 use std::path::Path;
 
-use quorate_model::{
-    ClusterId, Epoch, FeatureLevel, LogIndex, LogTime, MemberId, Revision, StateHash, Term, envelope::DecodeError,
-};
+use quorate_model::{ClusterId, Epoch, LogIndex, LogTime, MemberId, Revision, StateHash, Term, envelope::DecodeError};
 use quorate_state::{
     State,
     snapshot::{Decoder, Error as ContentError, Header},
@@ -114,11 +112,6 @@ impl SavedState {
             decoder.push(&file.next_chunk().ok()??).ok()?;
         }
         decoder.cluster_id()
-    }
-
-    /// The feature level of the saved cluster. A restored cluster starts at the same level.
-    pub fn feature_level(&self) -> FeatureLevel {
-        self.state.feature_level()
     }
 
     /// Returns the summary of the file.

@@ -68,10 +68,9 @@ impl Consensus {
         if self.health.with_link(leader, |link| link.state()) == Some(LinkState::Down) {
             return Err(ProposeError::NotLeader(None));
         }
-        let level = self.view().feature_level();
         tokio::select! {
             biased;
-            proposed = self.peer_channels.propose(leader.get(), &member.info, level, commands, time_left) => proposed,
+            proposed = self.peer_channels.propose(leader.get(), &member.info, commands, time_left) => proposed,
             () = self.wait_replaced(leader).then(|()| sleep(REPLACED_GRACE)) => {
                 let problem = format!("leader {} was replaced before it responded", member.label());
                 Err(ProposeError::OutcomeUnknown(problem))
@@ -164,6 +163,9 @@ impl Consensus {
     /// able to decode each command, from any sender. Commands that make the state grow are rejected while the cluster
     /// is read-only.
     async fn check(&self, command: &Bytes, deadline: Instant) -> Result<(), ProposeError> {
+        if self.view().needs_upgrade() && !is_needed_for_upgrade(command) {
+            return Err(ProposeError::NotLeader(None));
+        }
         if command.len() <= LOG_ENTRY_LEN_MAX && self.read_only_reason().is_none() && Command::is_readable(command) {
             return Ok(());
         }
@@ -199,4 +201,13 @@ impl Consensus {
         let applied = timeout_at(deadline, self.wait_applied(self.status().last_log)).await;
         matches!(applied, Ok(Ok(()))) && self.view().is_retry(command)
     }
+}
+
+/// The raise itself, and the commands that remove a lost member.
+fn is_needed_for_upgrade(command: &Bytes) -> bool {
+    let command = Command::decode_authorized(command).map(|(command, _)| command);
+    matches!(
+        command,
+        Ok(Command::RaiseFeatureLevel { .. } | Command::ClaimMember { .. })
+    )
 }

@@ -9,7 +9,7 @@ use quorate_model::{
     WatchScope,
 };
 use quorate_proto::peer::{self as pb, list_callers_response::Record, report_tokens_response::Use};
-use tonic::{Code, Request, Response, Status};
+use tonic::{Request, Response, Status};
 
 use super::{channel, wire::Malformed};
 use crate::handle::Consensus;
@@ -68,15 +68,6 @@ pub struct Observation {
     pub has_dropped: bool,
 }
 
-/// The reason why the records of a member are missing.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum MissingRecords {
-    /// The member did not respond in time.
-    Silent,
-    /// The release of the member does not record callers.
-    Unsupported,
-}
-
 /// What a member knows about tokens, apart from the state. Times are wall-clock milliseconds since the Unix epoch.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TokenReport {
@@ -123,20 +114,16 @@ impl Consensus {
         member: MemberId,
         query: &CallerQuery,
         operable: &ReadableServices,
-    ) -> Result<CallerRecords, MissingRecords> {
-        let target = self.member(member).ok_or(MissingRecords::Silent)?;
+    ) -> Option<CallerRecords> {
+        let target = self.member(member)?;
         let mut client = self.peer_channels().callers_client(member.get(), &target.info);
         let response = client.list(query_to_wire(query, operable)).await;
         let records = response.and_then(|response| Ok(records_from_wire(response.into_inner(), query)?));
-        records.map_err(|status| {
-            let problem = channel::describe(&status);
+        if let Err(status) = &records {
+            let problem = channel::describe(status);
             tracing::debug!(member = member.get(), problem, "a member did not list its callers");
-            if status.code() == Code::Unimplemented {
-                MissingRecords::Unsupported
-            } else {
-                MissingRecords::Silent
-            }
-        })
+        }
+        records.ok()
     }
 
     /// Requests what `member` knows about tokens; none if it fails, as version 0.4.0 does. The caller limits the time.

@@ -118,27 +118,6 @@ pub enum PeerRequestError {
     },
 }
 
-// === impl Applicant ===
-
-impl Applicant {
-    /// The reason why it cannot join a cluster at `level`. A zone never prevents a repair by `replace` or `rejoin`: the
-    /// leader records it after the upgrade.
-    pub fn needs_upgrade(&self, level: FeatureLevel) -> Option<String> {
-        let key = match self.info.target_role {
-            TargetRole::Spare => "spare",
-            TargetRole::Voter | TargetRole::Learner if self.info.zone.is_some() && !self.rejoins => "zone",
-            TargetRole::Voter | TargetRole::Learner | TargetRole::Successor(_) => return None,
-        };
-        let required = FeatureLevel::SPARES;
-        (level < required).then(|| {
-            format!(
-                "a {key} needs feature level {required}, and the cluster uses {level}: upgrade all members and run \
-                 `quorate upgrade finish` first, or start this node without --{key}"
-            )
-        })
-    }
-}
-
 // === impl PeerChannels ===
 
 impl PeerChannels {
@@ -162,7 +141,6 @@ impl PeerChannels {
         &self,
         leader: u64,
         info: &MemberInfo,
-        level: FeatureLevel,
         commands: Vec<ProposedCommand>,
         time_left: Duration,
     ) -> Result<Vec<Result<Applied, ProposeError>>, ProposeError> {
@@ -178,16 +156,8 @@ impl PeerChannels {
             timeout_ms,
             traced,
         };
-        let call = async {
-            if level < FeatureLevel::PROPOSAL_STREAMS {
-                let mut client = self.client(leader, info);
-                return client.propose(request).await.map(tonic::Response::into_inner);
-            }
-            let client = || self.client(leader, info);
-            self.proposal_streams
-                .send(leader, &info.peer_address, client, request)
-                .await
-        };
+        let client = || self.client(leader, info);
+        let call = self.proposal_streams.send(leader, &info.peer_address, client, request);
         let result = timeout(time_left, call).await;
         let leader = info.label(leader);
         let unknown = |problem: String| ProposeError::OutcomeUnknown(problem);
@@ -331,15 +301,9 @@ pub async fn request_join(
     applicant: &Applicant,
     time_left: Duration,
 ) -> Result<Identity, PeerRequestError> {
-    if applicant.needs_upgrade(FeatureLevel::ZERO).is_some() {
-        // An older version would ignore the fields, and admit a spare as a learner that never gets a vote.
-        let report = identify(connector, address, time_left).await?;
-        if report.supported_level < FeatureLevel::SPARES
-            && let Some(problem) = applicant.needs_upgrade(report.level)
-        {
-            let address = address.clone();
-            return Err(PeerRequestError::Refused { address, problem });
-        }
+    if let Some(problem) = identify(connector, address, time_left).await?.outdated_cluster() {
+        let address = address.clone();
+        return Err(PeerRequestError::Refused { address, problem });
     }
     let mut client = joining_client(connector, address);
     let response = send_request(address, time_left, client.join(join_request(applicant))).await?;

@@ -144,6 +144,21 @@ impl NodeReport {
             member_names: MemberNames::default(),
         }
     }
+
+    /// What to do if an older version runs this member below the level that this version serves. A member of this
+    /// version could become its leader, and would end its service.
+    pub(crate) fn outdated_cluster(&self) -> Option<String> {
+        let has_applied = self.applied > LogIndex::ZERO;
+        let is_below =
+            self.supported_level < FeatureLevel::SERVED || (has_applied && self.level < FeatureLevel::SERVED);
+        (is_below && self.supported_level < FeatureLevel::NEWEST).then(|| {
+            format!(
+                "it runs an older version, and the cluster is below feature level {}: run `quorate upgrade finish` with \
+                 version 0.4.0 on all members first, or stop all members and start all with this version",
+                FeatureLevel::SERVED
+            )
+        })
+    }
 }
 
 // === impl Addresses ===

@@ -8,7 +8,7 @@ use openraft::async_runtime::WatchReceiver as _;
 use quorate_model::MemberId;
 use quorate_proto::peer as pb;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
-use tonic::{Code, Request, Response, Status};
+use tonic::{Request, Response, Status};
 
 use super::{forward::ChannelPurpose, identify, identity};
 use crate::{
@@ -160,11 +160,8 @@ impl Consensus {
     async fn send_test(&self, peer: &Member, purpose: ChannelPurpose, request: pb::LinkTest) -> Option<pb::LinkTest> {
         let channel = self.peer_channels().identified(peer.id.get(), purpose, &peer.info);
         let mut client = pb::links_client::LinksClient::new(channel);
-        match timeout(self.timing().link_timeout(), client.test(request)).await.ok()? {
-            Ok(response) => Some(response.into_inner()),
-            // A member of an older version has responded.
-            Err(status) => (status.code() == Code::Unimplemented).then(pb::LinkTest::default),
-        }
+        let response = timeout(self.timing().link_timeout(), client.test(request)).await;
+        Some(response.ok()?.ok()?.into_inner())
     }
 }
 

@@ -276,12 +276,6 @@ async fn next_part(
 impl pb::forward_server::Forward for PeerService {
     type ProposeEachStream = Pin<Box<dyn Stream<Item = Result<pb::ProposeResponse, Status>> + Send>>;
 
-    async fn propose(&self, request: Request<pb::ProposeRequest>) -> Result<Response<pb::ProposeResponse>, Status> {
-        Ok(Response::new(
-            propose_locally(self.consensus.clone(), request.into_inner()).await,
-        ))
-    }
-
     async fn propose_each(
         &self,
         request: Request<Streaming<pb::ProposeRequest>>,

@@ -4,7 +4,7 @@ use std::{future, slice, sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
 use quorate_consensus::ClusterView;
-use quorate_model::{AnyPermission, Clock, Consistency, Epoch, ErasedArc, FeatureLevel, LeaseId, Revision, ServiceKey};
+use quorate_model::{AnyPermission, Clock, Consistency, Epoch, ErasedArc, LeaseId, Revision, ServiceKey};
 use quorate_state::{Authorization, State, applied_entry::Author};
 
 use crate::{
@@ -196,8 +196,8 @@ impl CallerRegistry {
         let Author { sender, address } = self.author(&state);
         let authorization = Authorization {
             rules: state.access().authorization(),
-            sender: sender.filter(|_| state.feature_level() >= FeatureLevel::SENDERS),
-            address: address.filter(|_| state.feature_level() >= FeatureLevel::TIMELINE),
+            sender,
+            address,
             fan_out_max: None,
         };
         Ok((verdicts.collect(), authorization))

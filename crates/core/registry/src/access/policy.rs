@@ -6,7 +6,6 @@
 use std::time::Duration;
 
 use quorate_consensus::runtime::sleep_to_tick;
-use quorate_model::FeatureLevel;
 use quorate_state::State;
 
 use super::{Caller, Credential, Needs, Refusal, RequestSource};
@@ -43,9 +42,6 @@ impl AccessPolicy {
                 "access to its cluster is open, and it listens beyond loopback: set secret_file or enforce_access to \
                  close the cluster, or insecure to leave it open",
             ),
-            Self::Enforce if state.feature_level() < FeatureLevel::ACCESS => Some(
-                "the feature level is too low to enforce access: run `quorate upgrade finish` as the administrator",
-            ),
             Self::Enforce => Some("it needs a quorum to enforce access: retry, or use another member"),
         }
     }
@@ -72,6 +68,9 @@ async fn follow_policy(registry: CallerRegistry) {
     let mut logged = None;
     loop {
         sleep_to_tick(CHECK_INTERVAL).await;
+        if registry.shared.consensus.view().needs_upgrade() {
+            continue;
+        }
         // This member may only have missed the enforcement.
         if registry.access_obstacle().is_none() || !registry.confirm(&registry.deadline(ENFORCE_TIMEOUT)).await {
             continue;

@@ -151,7 +151,6 @@ impl CallerRegistry {
     ) -> Result<WithHeader<Effect>, Error> {
         let deadline = self.shared.deadline(time_left);
         let command = Command::SetEnforcement { enforced };
-        self.check_level(command.properties().level, &deadline).await?;
         if enforced {
             let view = self.shared.reader.read(Consistency::Linearizable, &deadline).await?;
             let grants = self.caller.grants(view.state.access(), self.shared.clock.wall_ms());

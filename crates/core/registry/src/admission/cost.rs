@@ -1,7 +1,6 @@
 //! The cost of a command: the time by which it delays all later log entries, and the caller that is charged for it.
 
 use std::{
-    collections::BTreeSet,
     hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash},
     time::Duration,
 };
@@ -28,8 +27,6 @@ pub(crate) struct Cost {
     pub(super) apply: Duration,
     /// In the state machine, if the command causes its whole fan-out.
     pub(super) possible: Duration,
-    /// Whether that time is above the fan-out in the view, because the feature level allows no limit.
-    pub(super) is_assumed: bool,
     /// The same key for all commands of the team that change only the same instance.
     pub(super) instance: Option<CallerKey>,
     /// Whether the command takes that instance out of traffic.
@@ -51,7 +48,6 @@ impl Cost {
             team,
             apply: state.estimate_apply_time(command).min(HEAVY_SHARE),
             possible: Duration::ZERO,
-            is_assumed: false,
             instance: instance.map(|key| queue_key((team, key))),
             takes_out: instance.is_some() && (disables(command) || mutations(command).any(takes_out)),
             transfer: HEAVY_SHARE * u32::try_from(len).unwrap_or(u32::MAX) / HEAVY_SHARE_LEN,
@@ -96,28 +92,6 @@ fn mutations(command: &Command) -> impl DoubleEndedIterator<Item = &Mutation> {
         Operation::Grant(_) | Operation::Revive(_) | Operation::Release(_) => None,
     });
     (single.into_iter().chain(items.iter().map(|(_, mutation)| mutation))).chain(of_operations)
-}
-
-/// Whether a command puts no instance into traffic. Also true for some commands that change no instance.
-#[expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "other commands can put instances into traffic"
-)]
-pub(super) fn only_takes_out(command: &Command) -> bool {
-    match command {
-        Command::Atomic(batch) if batch.operations.iter().any(|it| matches!(it, Operation::Revive(_))) => false,
-        Command::Mutate(_) | Command::Batch { .. } | Command::Atomic(_) => {
-            // The APIs of Consul and Eureka register an instance, and report its failure in the same command.
-            let mut failed = BTreeSet::new();
-            mutations(command).rev().all(|mutation| {
-                failed.extend(takes_out(mutation).then(|| mutation.key()));
-                failed.contains(mutation.key())
-            })
-        }
-        Command::WriteCopies(write) => write.changes.iter().all(|it| it.spec.is_none()),
-        Command::RevokeLease { .. } | Command::FailDeniedChecks(..) | Command::Consul(_) => true,
-        _ => disables(command),
-    }
 }
 
 fn disables(command: &Command) -> bool {

@@ -1,11 +1,11 @@
 //! Keeps the limit of the fan-out in an encoded command in line with the cost that its member has reserved.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_state::{Authorization, Command, FanOut, State};
 
-use super::{Reservation, budget::POSSIBLE_IN_FLIGHT_MAX, cost::only_takes_out, not_encodable};
+use super::{Reservation, not_encodable};
 use crate::{Error, deadline::Deadline};
 
 /// The growth of its fan-out with which a command is still applied, beside a quarter of that fan-out. A full window of
@@ -14,26 +14,6 @@ const TOLERANCE: u32 = 2_048;
 
 /// A reservation is lowered if the fan-out has fallen by this factor. That excludes the margin of a second admission.
 const LOWERED_BY_MIN: u32 = 4;
-
-/// The standby copies that a team has in flight below feature level 4. A failover to so many takes less than 1 ms.
-const UNSEEN_COPIES_MAX: u32 = 256;
-
-/// The possible cost of a command below feature level 4, where the state machine rejects no fan-out.
-///
-/// Any command that can put an instance into traffic is assumed to end a failover. That limits the failovers in flight,
-/// and slows down no report of a failure. No view shows the standby copies in flight, so few of them may be.
-pub(super) fn assumed_time(command: &Command, view: &State) -> Duration {
-    let fan_out = (!only_takes_out(command)).then(|| view.fan_out_near_failovers(command));
-    let time = fan_out.flatten().unwrap_or_default().possible_time();
-    let Command::WriteCopies(write) = command else {
-        return time;
-    };
-    let copies = write
-        .changes
-        .iter()
-        .filter(|it| write.origin.standby && it.spec.is_some());
-    time.max(POSSIBLE_IN_FLIGHT_MAX / UNSEEN_COPIES_MAX * u32::try_from(copies.count()).unwrap_or(UNSEEN_COPIES_MAX))
-}
 
 /// The limit for a command that is admitted with this fan-out.
 pub(super) fn with_tolerance(FanOut(admitted): FanOut) -> FanOut {
@@ -56,11 +36,9 @@ pub(crate) async fn admit_again(
 }
 
 /// Lowers the reservation and the limit of a command whose fan-out has fallen during its wait. After a failover, the
-/// first recovery is costly, and the backlog of further recoveries must not pay that cost one by one. A command
-/// without a limit keeps its reservation, because nothing would stop it if the view is wrong.
+/// first recovery is costly, and the backlog of further recoveries must not pay that cost one by one.
 pub(crate) fn lower_fan_out(bytes: &mut Bytes, reservation: &mut Reservation, view: &State) {
     if let Ok(decoded) = Command::decode_authorized(bytes)
-        && decoded.1.fan_out_max.is_some()
         && let Some(fan_out) = view.fan_out(&decoded.0)
         && fan_out.possible_time() * LOWERED_BY_MIN < reservation.possible()
         && let Ok(lowered) = encode_with(decoded, fan_out)
@@ -70,8 +48,7 @@ pub(crate) fn lower_fan_out(bytes: &mut Bytes, reservation: &mut Reservation, vi
     }
 }
 
-/// A command without a limit gets none, because the feature level may not allow that.
 fn encode_with((command, mut access): (Command, Authorization), fan_out: FanOut) -> Result<Bytes, Error> {
-    access.fan_out_max = access.fan_out_max.map(|_| with_tolerance(fan_out));
+    access.fan_out_max = Some(with_tolerance(fan_out));
     command.encode_authorized(access).map_err(not_encodable)
 }

@@ -5,11 +5,11 @@ use std::{pin::pin, time::Duration};
 use futures::FutureExt as _;
 use quorate_consensus::{Applied, ProposeError};
 use quorate_model::{
-    CopyChange, Endpoints, InstanceKey, InstanceSpec, NamespaceName, Origin, OverrideSpec, OverrideTarget, Revision,
-    SpecParts, Takeover, Weight,
+    Endpoints, InstanceKey, InstanceSpec, NamespaceName, OverrideSpec, OverrideTarget, Revision, SpecParts, Takeover,
+    Weight,
     keys::{KeyName, KeyPrefix, Transaction},
 };
-use quorate_state::{ConsulCommand, CopyWrite, CopyWriter, FanOut, KeyWrite, Mutation, Outcome, State, Verb, Verbs};
+use quorate_state::{ConsulCommand, FanOut, KeyWrite, Mutation, Outcome, State, Verb, Verbs};
 use tokio::runtime::Handle;
 
 use super::*;
@@ -62,7 +62,6 @@ fn cost_us(micros: u64) -> Cost {
     Cost {
         apply: Duration::from_micros(micros),
         possible: Duration::ZERO,
-        is_assumed: false,
         instance: None,
         takes_out: false,
         transfer: Duration::ZERO,
@@ -566,85 +565,4 @@ async fn only_the_next_long_command_of_a_team_rests_after_a_long_entry() {
     let mut resting = pin!(gate.reserve(&of_node, &limit));
     assert!(resting.as_mut().now_or_never().is_none());
     assert!(gate.reserve(&cost_us(50_000), &limit).now_or_never().is_some());
-}
-
-fn standby_copies(numbers: std::ops::Range<usize>) -> Command {
-    let Command::Mutate(Mutation::Register { key, spec, .. }) = register(0) else {
-        unreachable!("it is a registration")
-    };
-    let copy = |number| {
-        CopyChange::put(
-            key.service.clone(),
-            format!("east.{number}").parse().unwrap(),
-            spec.clone(),
-        )
-    };
-    Command::WriteCopies(Box::new(CopyWrite {
-        writer: CopyWriter::Unnamed,
-        origin: Origin::new("east".parse().unwrap(), true),
-        namespace: key.namespace.clone(),
-        changes: numbers.map(copy).collect(),
-        written_at_ms: 0,
-    }))
-}
-
-/// The service `web` with 2,000 standby copies, and 300 local instances that rule a failover out.
-fn view_far_from_a_failover(level: FeatureLevel) -> Arc<State> {
-    let (script, _) = ScriptedConsensus::new(Some(2));
-    let bootstrap = Command::Bootstrap {
-        cluster_id: quorate_model::ClusterId::new(7),
-        epoch: quorate_model::Epoch::new(5),
-        level,
-        enforces_access: false,
-    };
-    let copies = (0..10).map(|chunk| standby_copies(200 * chunk..200 * (chunk + 1)));
-    for (index, command) in (1..).zip([bootstrap].into_iter().chain((0..300).map(register)).chain(copies)) {
-        assert!(!matches!(script.apply(index, &command), Outcome::Rejected(_)));
-    }
-    script.view()
-}
-
-#[tokio::test(start_paused = true)]
-async fn below_level_4_few_commands_are_in_flight_that_can_end_a_failover() {
-    let gate = new_gate(Limits::default());
-    let deregister = Command::Mutate(Mutation::Deregister {
-        key: key(0),
-        generation: None,
-    });
-    let [old, new] = [FeatureLevel::MIRRORS, FeatureLevel::TRAFFIC].map(view_far_from_a_failover);
-    let prepare = |command: &Command, view| gate.prepare(CALLER, command, Authorization::default(), view).unwrap();
-    let in_flight = |command: &Command, view| {
-        let instance = None;
-        fill(
-            &gate,
-            CALLER,
-            Cost {
-                instance,
-                ..prepare(command, view).1
-            },
-        )
-        .len()
-    };
-    assert_eq!(in_flight(&register(300), &old), 27);
-    assert_eq!(in_flight(&standby_copies(2_000..2_200), &old), 1);
-    assert!(in_flight(&deregister, &old) > 512 && in_flight(&register(300), &new) > 512);
-
-    for (order, only_takes_out) in [
-        ([register(0), deregister.clone()], true),
-        ([deregister, register(0)], false),
-    ] {
-        let items = (0..).zip(order).map(|(part, command)| {
-            let Command::Mutate(mutation) = command else {
-                unreachable!("both are mutations")
-            };
-            (part, mutation)
-        });
-        let (key, items) = (None, items.collect());
-        assert_eq!(cost::only_takes_out(&Command::Batch { key, items }), only_takes_out);
-    }
-
-    let (mut bytes, cost) = prepare(&register(300), &old);
-    let (permit, mut reservation) = gate.admit(&cost, &deadline(LONG)).await.unwrap();
-    lower_fan_out(&mut bytes, Arc::get_mut(&mut reservation).unwrap(), &old);
-    assert!(permit.is_none() && reservation.has_fan_out());
 }

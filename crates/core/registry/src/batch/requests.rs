@@ -34,7 +34,7 @@ impl CallerRegistry {
     #[boxed]
     pub async fn write_batch(
         &self,
-        mut mutations: Vec<(u32, Mutation)>,
+        mutations: Vec<(u32, Mutation)>,
         request_key: Option<RequestKey>,
         time_left: Duration,
     ) -> Result<WithHeader<BatchOutcomes>, Error> {
@@ -46,10 +46,6 @@ impl CallerRegistry {
             ..
         } = &*self.shared;
         let deadline = self.shared.deadline(time_left);
-        if mutations.iter().any(|(_, mutation)| mutation.is_forced()) && !self.has_minimums(&deadline).await? {
-            let ordinary = |(position, mutation): (u32, Mutation)| (position, mutation.without_exemption());
-            mutations = mutations.into_iter().map(ordinary).collect();
-        }
         let authorizer = BatchAuthorizer {
             registry: self,
             request_key,
@@ -68,7 +64,7 @@ impl CallerRegistry {
             if audit.is_on() { targets.unzip() } else { <_>::default() };
         let mut accepted = Entry::with_capacity(permitted.len());
         for (position, mutation) in permitted {
-            match self.check_mutation(&mutation, &deadline).await {
+            match check_mutation(&mutation) {
                 Ok(()) => accepted.push((position, mutation)),
                 Err(error) => drop(refused.insert(position, Err(error))),
             }
@@ -106,13 +102,6 @@ impl CallerRegistry {
             header,
             value: outcomes,
         })
-    }
-
-    async fn check_mutation(&self, mutation: &Mutation, deadline: &Deadline) -> Result<(), Error> {
-        if let Mutation::Register { spec, .. } = mutation {
-            check_certificates(spec)?;
-        }
-        self.check_level(mutation.required_level(), deadline).await
     }
 
     fn pack(&self, mutations: Entry, request_key: Option<RequestKey>) -> Result<PackedBatch, Error> {
@@ -174,4 +163,11 @@ impl AuthorizeItems for BatchAuthorizer<'_> {
         }
         Ok(authorized)
     }
+}
+
+fn check_mutation(mutation: &Mutation) -> Result<(), Error> {
+    if let Mutation::Register { spec, .. } = mutation {
+        check_certificates(spec)?;
+    }
+    Ok(())
 }

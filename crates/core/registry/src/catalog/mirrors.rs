@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use quorate_model::{
-    ClusterAction, Consistency, CopyChange, Epoch, FeatureLevel, Instance, InstanceId, InstanceKey, MirrorPermission,
-    NamespaceName, Origin, OriginName, Permission, ResolvedInstance, Revision, ServiceKey, ServiceName,
+    ClusterAction, Consistency, CopyChange, Epoch, Instance, InstanceId, InstanceKey, MirrorPermission, NamespaceName,
+    Origin, OriginName, Permission, ResolvedInstance, Revision, ServiceKey, ServiceName,
     claim::{ClaimAction, ClaimRequest, ClaimStatus},
     limits,
     traffic::Traffic,
@@ -52,7 +52,6 @@ impl CallerRegistry {
         time_left: Duration,
     ) -> Result<WithHeader<Vec<(CopyChange, Error)>>, Error> {
         let deadline = self.deadline(time_left);
-        self.check_level(FeatureLevel::MIRRORS, &deadline).await?;
         let permission = MirrorPermission::InNamespace(origin.name.clone(), namespace.clone());
         let (view, _) = self.authorize_read(permission, Consistency::Stale, &deadline).await?;
         let header = self.header(&view);
@@ -60,7 +59,6 @@ impl CallerRegistry {
 
         let mut write = self.empty_write(origin, namespace);
         if let Some(process) = process {
-            self.check_level(FeatureLevel::CLAIMS, &deadline).await?;
             write.writer = CopyWriter::Process(process);
         }
         let needs: Vec<Needs> = changes.iter().map(|change| Needs::of_copy(&write, change)).collect();
@@ -97,7 +95,6 @@ impl CallerRegistry {
         time_left: Duration,
     ) -> Result<WithHeader<ClaimStatus>, Error> {
         let deadline = self.deadline(time_left);
-        self.check_level(FeatureLevel::CLAIMS, &deadline).await?;
         let permission = || MirrorPermission::InNamespace(origin.clone(), namespace.clone());
         let (mut view, _) = (self.authorize_read(permission(), Consistency::Linearizable, &deadline)).await?;
         let mut write = self.empty_write(Origin::new(origin.clone(), false), namespace.clone());
@@ -146,7 +143,6 @@ impl CallerRegistry {
         time_left: Duration,
     ) -> Result<WithHeader<(FoundInstances, usize)>, Error> {
         let deadline = self.deadline(time_left);
-        self.check_level(FeatureLevel::MIRRORS, &deadline).await?;
         let permission = MirrorPermission::InNamespace(origin.clone(), namespace.clone());
         let (view, _) = (self.authorize_read(permission, Consistency::Linearizable, &deadline)).await?;
         let value = copies_after(&view.state, origin, namespace, after);

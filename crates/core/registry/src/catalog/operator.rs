@@ -3,8 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use quorate_model::{
-    AnyOverrideTarget, Consistency, ExpiresAfter, FeatureLevel, MinAvailable, NamespaceName, OverrideSpec,
-    OverrideTarget, PageRequest, Permission, ServiceAction, ServiceKey, ServiceName, ServiceSettings, SettingsPatch,
+    AnyOverrideTarget, Consistency, ExpiresAfter, MinAvailable, NamespaceName, OverrideSpec, OverrideTarget,
+    PageRequest, Permission, ServiceAction, ServiceKey, ServiceName, ServiceSettings, SettingsPatch,
 };
 use quorate_state::{Command, Effect, Outcome, Service, State};
 
@@ -22,7 +22,6 @@ impl CallerRegistry {
         time_left: Duration,
     ) -> Result<WithHeader<Effect>, Error> {
         let (deadline, set_at_ms) = (self.shared.deadline(time_left), self.shared.clock.wall_ms());
-        let force = force && (spec.target().is_version() || self.has_minimums(&deadline).await?);
         let command = Command::SetOverride {
             spec,
             expires_after,
@@ -83,7 +82,6 @@ impl CallerRegistry {
         time_left: Duration,
     ) -> Result<WithHeader<bool>, Error> {
         let deadline = self.shared.deadline(time_left);
-        let force = force && self.has_level(FeatureLevel::TRAFFIC, &deadline).await?;
         let command = Command::ClearOverride { target, force };
         self.write(&command, Retry::NotIdempotent, &deadline, |outcome| {
             let Outcome::OverrideCleared { existed } = outcome else {

@@ -113,14 +113,11 @@ impl CallerRegistry {
     /// Applies a mutation that sets the availability of an instance.
     pub async fn set_availability(
         &self,
-        mut mutation: Mutation,
+        mutation: Mutation,
         request_key: Option<RequestKey>,
         time_left: Duration,
     ) -> Result<WithHeader<Updated>, Error> {
         let deadline = self.shared.deadline(time_left);
-        if mutation.is_forced() && !self.has_minimums(&deadline).await? {
-            mutation = mutation.without_exemption();
-        }
         self.mutate(mutation, request_key, &deadline, |mutated| {
             let MutationOutcome::AvailabilitySet { generation, effect, .. } = mutated else {
                 return None;
@@ -306,18 +303,6 @@ impl CallerRegistry {
             return Err(Error::UpgradePending { required, level });
         }
         Ok(())
-    }
-
-    /// Whether the feature level has minimums of available instances. Below it, a forced write is an ordinary one.
-    pub(crate) async fn has_minimums(&self, deadline: &Deadline) -> Result<bool, Error> {
-        self.has_level(FeatureLevel::GOVERNANCE, deadline).await
-    }
-
-    pub(crate) async fn has_level(&self, level: FeatureLevel, deadline: &Deadline) -> Result<bool, Error> {
-        match self.check_level(level, deadline).await {
-            Err(Error::UpgradePending { .. }) => Ok(false),
-            checked => checked.map(|()| true),
-        }
     }
 
     /// Rejects an instance that exceeds a capacity limit. Confirms that with a linearizable read, because this member

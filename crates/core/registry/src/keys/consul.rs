@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
 use quorate_model::{
-    ClusterAction, Consistency, FeatureLevel, Incarnation, Permission, Renewal, Revision,
+    ClusterAction, Consistency, Incarnation, Permission, Renewal, Revision,
     keys::{ConsulSessionId, KeyAction, KeyPermission, KeyScope, LockDelay, PackedEntry},
 };
 use quorate_state::{
@@ -46,7 +46,6 @@ impl CallerRegistry {
     ) -> Result<WithHeader<ReadableKeys>, Error> {
         let needs = scope.map_or(Permission::Token.into(), Needs::to_list);
         let deadline = self.shared.deadline(time_left);
-        self.check_level(FeatureLevel::KEYS, &deadline).await?;
         let (view, grants) = self.authorize_read(needs, consistency, &deadline).await?;
         Ok(WithHeader {
             header: self.header(&view),
@@ -71,7 +70,6 @@ impl CallerRegistry {
         time_left: Duration,
     ) -> Result<WithHeader<Evaluation>, Error> {
         let (verbs, deadline) = (self.verbs(verbs, true), self.shared.deadline(time_left));
-        self.check_level(FeatureLevel::KEYS, &deadline).await?;
         let (view, _) = (self.authorize_read(Needs::of_verbs(&verbs), consistency, &deadline)).await?;
         Ok(WithHeader {
             header: self.header(&view),
@@ -151,7 +149,6 @@ impl CallerRegistry {
     #[boxed]
     pub async fn renew_session(&self, id: ConsulSessionId, time_left: Duration) -> Result<Option<LeaseRecord>, Error> {
         let deadline = self.shared.deadline(time_left);
-        self.check_level(FeatureLevel::KEYS, &deadline).await?;
         // The lessor confirms a session with a TTL. For all others, this member may lag behind.
         let view = self.shared.reader.current_view();
         let consistency = match view.state.consul_session(id).and_then(LeaseRecord::lapses_after_ms) {

@@ -3,8 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use quorate_model::{
-    ClusterAction, Consistency, FeatureLevel, Incarnation, LeaseId, LeaseTtl, Load, Owner, PageRequest, Permission,
-    RemoveAfter, Renewal, TokenId,
+    ClusterAction, Consistency, Incarnation, LeaseId, LeaseTtl, Load, Owner, PageRequest, Permission, RemoveAfter,
+    Renewal, TokenId,
 };
 use quorate_state::{Authorization, Command, Effect, LeaseGrant, LeaseRecord, Outcome, Rejection, State, is_timer};
 use tokio::{sync::watch, task::yield_now};
@@ -48,8 +48,14 @@ impl CallerRegistry {
         time_left: Duration,
     ) -> Result<WithHeader<Granted>, Error> {
         self.check_owner(owner.as_ref(), time_left).await?;
-        self.grant_own_lease(owner, incarnation, ttl, remove_after, time_left)
-            .await
+        let command = Command::GrantLease {
+            owner,
+            incarnation,
+            ttl,
+            remove_after,
+            granted_at_ms: self.shared.clock.wall_ms(),
+        };
+        self.grant(&command, time_left).await
     }
 
     /// Grants a lease whose instances guards neither count nor keep. The same owner and incarnation get the same lease
@@ -62,7 +68,7 @@ impl CallerRegistry {
         time_left: Duration,
     ) -> Result<WithHeader<Granted>, Error> {
         let deadline = self.shared.deadline(time_left);
-        let is_unchanged = |record: &LeaseRecord, _: FeatureLevel| record.is_unguarded();
+        let is_unchanged = |record: &LeaseRecord| record.is_unguarded();
         let repeated = self.repeat_grant(owner.as_ref(), incarnation, is_unchanged, &deadline);
         if let Some(granted) = repeated.await? {
             return Ok(granted);
@@ -77,7 +83,7 @@ impl CallerRegistry {
         self.grant(&command, deadline.left()?).await
     }
 
-    /// Grants a lease, and stores the hash of a secret with it if the feature level allows that. Holders repeat the
+    /// Grants a lease, and stores the hash of a secret with it. Holders repeat the
     /// request, so it needs no log entry unless it changes the lease.
     pub async fn grant_lease_with_secret(
         &self,
@@ -87,20 +93,12 @@ impl CallerRegistry {
         time_left: Duration,
     ) -> Result<WithHeader<Granted>, Error> {
         let deadline = self.shared.deadline(time_left);
-        let is_unchanged = move |record: &LeaseRecord, level: FeatureLevel| {
-            record.is_granted_with((level >= FeatureLevel::TOKEN_SHARES).then_some(hash))
-        };
+        let is_unchanged = move |record: &LeaseRecord| record.is_granted_with(Some(hash));
         let repeated = self.repeat_grant(owner.as_ref(), incarnation, is_unchanged, &deadline);
         if let Some(granted) = repeated.await? {
             return Ok(granted);
         }
         let time_left = deadline.left()?;
-        let level = self.shared.consensus.view().feature_level();
-        if level < FeatureLevel::TOKEN_SHARES {
-            return self
-                .grant_own_lease(owner, incarnation, ttl, remove_after, time_left)
-                .await;
-        }
         let grant = LeaseGrant {
             owner,
             incarnation,
@@ -116,14 +114,14 @@ impl CallerRegistry {
         &self,
         owner: Option<&Owner>,
         incarnation: Incarnation,
-        is_unchanged: impl Fn(&LeaseRecord, FeatureLevel) -> bool,
+        is_unchanged: impl Fn(&LeaseRecord) -> bool,
         deadline: &Deadline,
     ) -> Result<Option<WithHeader<Granted>>, Error> {
         self.check_owner(owner, deadline.left()?).await?;
         let needs = Needs::of_grant(owner, incarnation);
         let (view, _) = self.authorize_read(needs, Consistency::Linearizable, deadline).await?;
         let existing = view.state.lease_for_grant(owner, incarnation, self.caller.token_id());
-        let Some(record) = existing.filter(|record| is_unchanged(record, view.state.feature_level())) else {
+        let Some(record) = existing.filter(|record| is_unchanged(record)) else {
             return Ok(None);
         };
         let (header, lease) = (self.header(&view), record.lease());
@@ -147,25 +145,6 @@ impl CallerRegistry {
                 .await);
         }
         Ok(())
-    }
-
-    /// The same with an owner that a front end has chosen, which may be [`CHECK_TIMER_OWNER`].
-    pub async fn grant_own_lease(
-        &self,
-        owner: Option<Owner>,
-        incarnation: Incarnation,
-        ttl: LeaseTtl,
-        remove_after: RemoveAfter,
-        time_left: Duration,
-    ) -> Result<WithHeader<Granted>, Error> {
-        let command = Command::GrantLease {
-            owner,
-            incarnation,
-            ttl,
-            remove_after,
-            granted_at_ms: self.shared.clock.wall_ms(),
-        };
-        self.grant(&command, time_left).await
     }
 
     pub(crate) async fn grant(&self, command: &Command, time_left: Duration) -> Result<WithHeader<Granted>, Error> {
@@ -344,7 +323,6 @@ impl CallerRegistry {
             // One secret can cover 32,768 instances, so other callers get their turn between its leases.
             yield_now().await;
             let state = self.shared.consensus.view();
-            let (required, level) = (FeatureLevel::TOKEN_SHARES, state.feature_level());
             let change = if stops {
                 let found = state.leases_to_abandon(owner, proven, Some(id)).pop();
                 found.map(|it| Command::FailDeniedChecks(it, None))
@@ -354,9 +332,6 @@ impl CallerRegistry {
             };
             drop(state);
             let Some(command) = change else { continue };
-            if level < required {
-                return Err(Error::UpgradePending { required, level });
-            }
             value = true;
             let (encoded, cost) = self.prepare(&command, Authorization::default())?;
             let (_permit, reservation) = self.shared.gate.admit(&cost, &deadline).await?;

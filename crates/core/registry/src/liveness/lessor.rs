@@ -483,7 +483,8 @@ async fn run_lease_clock(shared: Arc<Shared>, readiness: Readiness) {
     loop {
         ticks.tick().await;
         // During a preparation, balancers send no renewals, and reports to the Consul API wait for its index.
-        let mut confirmed = shared.reader.fresh_as_of().filter(|_| !readiness.is_preparing());
+        let accepts_renewals = !readiness.is_preparing() && !shared.consensus.view().needs_upgrade();
+        let mut confirmed = shared.reader.fresh_as_of().filter(|_| accepts_renewals);
         let now = shared.clock.now();
         if shared.consensus.own_leadership().is_some() {
             // A leader confirms itself on its own connections, while renewals arrive on those of other members.

@@ -4,9 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
 use futures::future::{BoxFuture, join_all};
-use quorate_consensus::{
-    CallerHandler, CallerQuery, CallerRecord, CallerRecords, MissingRecords, Observation, TokenReport,
-};
+use quorate_consensus::{CallerHandler, CallerQuery, CallerRecord, CallerRecords, Observation, TokenReport};
 use quorate_model::{Consistency, ErasedArc, MemberId, Permission, ReadableServices, ServiceAction, WatchScope};
 use quorate_state::State;
 use tokio::task::spawn_blocking;
@@ -23,7 +21,7 @@ pub struct CallerPage {
     /// The callers.
     pub callers: Vec<ServiceCaller>,
     /// The time for which each member has complete records, ordered by id.
-    pub members: Vec<(MemberId, Result<Observation, MissingRecords>)>,
+    pub members: Vec<(MemberId, Option<Observation>)>,
     /// The position of the next page.
     pub next: Option<u64>,
 }
@@ -142,7 +140,7 @@ impl CallerRegistry {
         query: &CallerQuery,
         operable: &ReadableServices,
         deadline: &Deadline,
-    ) -> Vec<(MemberId, Result<CallerRecords, MissingRecords>)> {
+    ) -> Vec<(MemberId, Option<CallerRecords>)> {
         let (consensus, deadline) = (&self.shared.consensus, &deadline.at_most(MEMBER_TIMEOUT));
         let own_id = consensus.identity().member_id;
         let mut members: Vec<_> = consensus.status().members.iter().map(|member| member.id).collect();
@@ -156,9 +154,9 @@ impl CallerRegistry {
                     return consensus.caller_records(member, query, operable).await;
                 }
                 let own = own_records(self.shared.clone(), query.clone(), operable.clone());
-                own.await.ok_or(MissingRecords::Silent)
+                own.await
             });
-            (member, response.await.unwrap_or(Err(MissingRecords::Silent)))
+            (member, response.await.ok().flatten())
         });
         join_all(responses).await
     }

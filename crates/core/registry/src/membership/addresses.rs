@@ -12,13 +12,13 @@ use quorate_consensus::{
     Addresses, ChangeError, Member, MemberInfo, MemberOutcome, MembershipError, NodeReport, Role, Status, identify,
     runtime::sleep_to_tick,
 };
-use quorate_model::{FeatureLevel, Identity, MemberAddress, MemberId, RunId};
+use quorate_model::{Identity, MemberAddress, MemberId, RunId};
 use quorate_state::Command;
 
 use super::{
     Membership,
     change::ChangeFailure,
-    join::{addresses_too_long, needs_upgrade},
+    join::addresses_too_long,
     promoter::{CHANGE_TIMEOUT, RETRY_BACKOFF, is_new_problem},
     reservation::reservation_nonce,
     rules::MembershipRules,
@@ -86,11 +86,7 @@ impl Membership {
             let _guard = self.change_lock.lock().await;
             let status = self.consensus.status();
             if status.role == Role::Leader && !self.consensus.is_joint() {
-                problems.extend(drop_refused(
-                    &status.members,
-                    &mut changes,
-                    self.consensus.view().feature_level(),
-                ));
+                problems.extend(drop_refused(&status.members, &mut changes));
                 self.record(&changes, CHANGE_TIMEOUT)
                     .await
                     .map_err(|error| error.to_string())?;
@@ -122,7 +118,7 @@ impl Membership {
             return Ok(outcome(false));
         }
         let mut changes = Changes::from([(id, requested.clone())]);
-        if let Some(reason) = drop_refused(&status.members, &mut changes, self.consensus.view().feature_level()).pop() {
+        if let Some(reason) = drop_refused(&status.members, &mut changes).pop() {
             return Err(ChangeError::Refused(reason).into());
         }
         if let Some(problem) = rules.cannot_commit() {
@@ -259,16 +255,8 @@ fn moved_members<'a>(
 
 /// Drops the changes after which two members would share an address, members at this feature level could not read one,
 /// or the addresses would exceed the size limit. Returns the reasons.
-fn drop_refused(members: &[Member], changes: &mut Changes, level: FeatureLevel) -> Vec<String> {
+fn drop_refused(members: &[Member], changes: &mut Changes) -> Vec<String> {
     let mut reasons = Vec::new();
-    for (id, info) in with_changes(members, changes) {
-        if changes.contains_key(&id)
-            && let Some(reason) = needs_upgrade(&info, level)
-        {
-            changes.remove(&id);
-            reasons.push(reason);
-        }
-    }
     loop {
         let conflicts = address_conflicts(members, changes);
         if conflicts.is_empty() {

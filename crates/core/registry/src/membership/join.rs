@@ -129,11 +129,9 @@ impl Membership {
                 applicant.supported_level
             )));
         }
-        if let Some(reason) = applicant.needs_upgrade(level) {
-            return Err(JoinError::Refused(reason));
+        if level < FeatureLevel::SERVED {
+            return Err(retry(self.upgrade_obstacle()));
         }
-        applicant.info.zone.take_if(|_| level < FeatureLevel::SPARES);
-        applicant.info.name.take_if(|_| !self.has_names());
         let assigned_id = self.consensus.view().member_of(applicant.nonce);
         if assigned_id.is_none()
             && let Some(reserved) = self.reservation(&self.consensus.status(), &applicant.info)?
@@ -166,9 +164,6 @@ impl Membership {
     }
 
     pub(super) fn join_decision(&self, status: &Status, node: JoiningNode<'_>) -> JoinDecision {
-        if let Some(reason) = needs_upgrade(node.info, self.consensus.view().feature_level()) {
-            return JoinDecision::Refuse(reason);
-        }
         let was_assigned = |id| self.consensus.view().last_member().is_some_and(|last| id <= last);
         decide_join(self.leader_view(status), node, was_assigned)
     }
@@ -309,19 +304,6 @@ pub(super) fn decide_join(
     }
 }
 
-/// The reason why the cluster's feature level does not allow a node with `info`: older members could not read its
-/// addresses.
-pub(super) fn needs_upgrade(info: &MemberInfo, level: FeatureLevel) -> Option<String> {
-    let required = info.required_level();
-    (required > level).then(|| {
-        format!(
-            "the addresses {} and {} need feature level {required}, and the cluster uses {level}: run `quorate upgrade \
-             finish` first, or give the node names without an underscore",
-            info.peer_address, info.client_address
-        )
-    })
-}
-
 /// The reason why the addresses and names of the members are too long, if they are. The membership is part of every snapshot,
 /// which has limited space for it.
 pub(super) fn addresses_too_long<'a>(infos: impl Iterator<Item = &'a MemberInfo>) -> Option<String> {
@@ -371,17 +353,14 @@ fn decide_replacement(view: LeaderView<'_>, old: MemberId, was_assigned: impl Fn
              {old}`"
         ));
     }
-    // Joining nodes recognize these texts, and give up if they persist. Only nodes before 0.4.0 show the last clause.
+    // Joining nodes recognize these texts, and give up if they persist.
     let state = if old == view.leader {
         "is the leader, so it is running".to_owned()
     } else {
         let silence = describe_silence(Some(view.silence(member)));
         format!("{silence}, which is too short for a replacement")
     };
-    JoinDecision::NotYet(format!(
-        "member {label} {state}: {}; until this node is stopped, it waits to replace member {label}",
-        replacement_advice(view)
-    ))
+    JoinDecision::NotYet(format!("member {label} {state}: {}", replacement_advice(view)))
 }
 
 /// Advice for a node that is to replace a running member. It never advises stopping that member: the operator may have

@@ -13,7 +13,9 @@ use super::{Membership, join::addresses_too_long, promoter::CHANGE_TIMEOUT};
 impl Membership {
     /// Records the names and zones that members report in place of those in the membership, if this member leads.
     pub(super) async fn record_names(&self) -> Result<(), String> {
-        if self.consensus.leader() != Some(self.own_id()) || !self.has_names() {
+        if self.consensus.leader() != Some(self.own_id())
+            || self.consensus.view().feature_level() < FeatureLevel::SERVED
+        {
             return Ok(());
         }
         let _guard = self.change_lock.lock().await;
@@ -21,17 +23,15 @@ impl Membership {
         if status.role != Role::Leader || self.consensus.is_joint() || self.rules(&status).cannot_commit().is_some() {
             return Ok(());
         }
-        let has_zones = self.consensus.view().feature_level() >= FeatureLevel::SPARES;
         let (mut members, mut changes) = (status.members, BTreeMap::new());
         for member in &mut members {
             let Some(report) = reports.remove(&member.id) else {
                 continue;
             };
-            let zone = report.zone.filter(|_| has_zones);
             if let Some(name) = report.name
-                && (member.info.name.as_ref() != Some(&name) || member.info.zone != zone)
+                && (member.info.name.as_ref() != Some(&name) || member.info.zone != report.zone)
             {
-                let labels = (name, zone);
+                let labels = (name, report.zone);
                 set_labels(&mut member.info, &labels);
                 changes.insert(member.id, labels);
             }
@@ -52,11 +52,6 @@ impl Membership {
             tracing::info!(%member, %name, zone, "recorded the name and the zone of a member");
         }
         Ok(())
-    }
-
-    /// Whether all members can read a membership with names.
-    pub(super) fn has_names(&self) -> bool {
-        self.consensus.view().feature_level() >= FeatureLevel::MEMBER_NAMES
     }
 }
 

@@ -72,6 +72,12 @@ impl Registry {
         self.shared.lessor.peer_handler()
     }
 
+    /// Why the cluster serves no clients, if it is below the feature level for that.
+    pub fn upgrade_obstacle(&self) -> Option<String> {
+        let needs_upgrade = self.shared.consensus.view().needs_upgrade();
+        needs_upgrade.then(|| self.shared.membership.upgrade_obstacle())
+    }
+
     /// Whether requests need a token.
     pub fn is_access_enforced(&self) -> bool {
         self.shared.consensus.view().access().is_enforced()
@@ -187,9 +193,6 @@ impl CallerRegistry {
     ) -> Result<(WithHeader<MemberOutcome>, Vec<String>), Error> {
         let deadline = self.shared.deadline(time_left);
         self.authorize_management(ClusterAction::Manage, &deadline).await?;
-        if matches!(request, MemberRequest::MakeSpare(_)) {
-            self.check_level(FeatureLevel::SPARES, &deadline).await?;
-        }
         let warnings = self.shared.change_warnings(&request, &deadline).await?;
         let now_ms = self.shared.clock.wall_ms();
         let target = || vec![format!("{request:?}")];

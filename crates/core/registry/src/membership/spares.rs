@@ -8,7 +8,7 @@ mod history;
 use std::time::Duration;
 
 use quorate_consensus::{Exchange, Problem, Role, Status, TargetRole, runtime::sleep_to_tick};
-use quorate_model::{Counter, FeatureLevel, LogIndex};
+use quorate_model::{Counter, LogIndex};
 use quorate_state::{Command, applied_entry::ExchangeCause};
 
 use super::{Membership, promoter::CHANGE_TIMEOUT};
@@ -58,14 +58,8 @@ pub(super) fn start(membership: Membership, replace_after: Duration, tasks: &Tas
 
 impl Spares {
     async fn run(mut self) {
-        let mut unchecked_zone = self.membership.consensus.node_report().zone;
         loop {
             sleep_to_tick(CHECK_INTERVAL).await;
-            if let Some(zone) = unchecked_zone.take_if(|_| self.has_applied_log())
-                && self.membership.consensus.view().feature_level() < FeatureLevel::SPARES
-            {
-                tracing::warn!(%zone, "a zone needs feature level 4: it is recorded after `quorate upgrade finish`");
-            }
             if let Err(message) = self.step().await {
                 self.blocked = Some(blocked(message, "the leader retries; repair the other problems"));
             }
@@ -83,15 +77,6 @@ impl Spares {
         for problem in problems().filter(|it| !known.contains(it)) {
             tracing::warn!("{}: {}", problem.message, problem.advice);
         }
-    }
-
-    /// Whether this member has applied enough to know the feature level.
-    fn has_applied_log(&self) -> bool {
-        let consensus = &self.membership.consensus;
-        let members = consensus.committed_members().unwrap_or_default();
-        consensus.view().cluster().is_some()
-            && consensus.leader().is_some()
-            && members.contains(&self.membership.own_id())
     }
 
     async fn step(&mut self) -> Result<(), String> {

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use quorate_consensus::{DiskSpace, Member, MemberInfo, MemberRole, Status, TargetRole};
-use quorate_model::{FeatureLevel, limits};
+use quorate_model::limits;
 
 use super::{
-    join::{JoinDecision, JoiningNode, LeaderView, check_reservation, decide_join, needs_upgrade},
+    join::{JoinDecision, JoiningNode, LeaderView, check_reservation, decide_join},
     *,
 };
 use crate::testing::member as id;
@@ -75,26 +75,6 @@ fn reason(decision: JoinDecision) -> String {
 fn node_at_a_new_address_is_admitted() {
     let members = [member(1, 7401, MemberRole::Voter)];
     assert_eq!(decide(&members, None, &info(7402)), JoinDecision::Admit);
-}
-
-#[test]
-fn addresses_with_an_underscore_need_feature_level_1() {
-    let plain = info(7402);
-    assert_eq!(needs_upgrade(&plain, FeatureLevel::ZERO), None);
-    let address = || "shop_node_1:7402".parse().unwrap();
-    let peer = MemberInfo {
-        peer_address: address(),
-        ..plain.clone()
-    };
-    let client = MemberInfo {
-        client_address: address(),
-        ..plain
-    };
-    for named in [peer, client] {
-        let reason = needs_upgrade(&named, FeatureLevel::ZERO).expect("older members cannot read the address");
-        assert!(reason.contains("quorate upgrade finish"), "{reason}");
-        assert_eq!(needs_upgrade(&named, FeatureLevel::new(1)), None);
-    }
 }
 
 #[test]
@@ -276,32 +256,6 @@ fn reservation_matches_the_node_with_the_same_addresses() {
 fn replacement_of_a_removed_member_joins_as_an_additional_member() {
     let members = [member(1, 7401, MemberRole::Voter), member(3, 7403, MemberRole::Voter)];
     assert_eq!(decide(&members, None, &successor(2, 7402)), JoinDecision::Admit);
-}
-
-#[test]
-fn spare_and_zone_need_level_4_but_a_zone_prevents_no_repair() {
-    let cases = [
-        (TargetRole::Spare, true, Some("a spare needs feature level 4")),
-        (TargetRole::Voter, false, Some("a zone needs feature level 4")),
-        (TargetRole::Voter, true, None),
-        (TargetRole::Successor(id(2)), false, None),
-    ];
-    for (target_role, rejoins, expected) in cases {
-        let applicant = Applicant {
-            nonce: quorate_model::JoinNonce::new(1),
-            info: MemberInfo {
-                zone: Some("a".parse().unwrap()),
-                target_role,
-                ..info(7402)
-            },
-            quota: 0,
-            supported_level: FeatureLevel::NEWEST,
-            rejoins,
-        };
-        let problem = applicant.needs_upgrade(FeatureLevel::new(3));
-        assert_eq!(problem.as_ref().and_then(|text| text.split(',').next()), expected);
-        assert_eq!(applicant.needs_upgrade(FeatureLevel::SPARES), None);
-    }
 }
 
 #[test]

@@ -3,19 +3,24 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use quorate_consensus::{ChangeError, Member, MemberOutcome, NodeReport, ProposeError, Status, identify};
+use quorate_consensus::{
+    ChangeError, Member, MemberOutcome, NodeReport, ProposeError, Role, Status, identify, runtime::sleep_to_tick,
+};
 use quorate_model::{FeatureLevel, Leadership, MemberAddress, MemberId, MemberLabel, MemberName};
 use quorate_state::{Command, Outcome};
 
 use super::{Membership, change::ChangeFailure};
 use crate::{Error, backoff::LEADER_RETRY, deadline::Deadline};
 
-/// The timeout of a query for the supported levels. A member that does not respond counts as one of the first release.
+/// The timeout of a query for the supported levels.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long the leader waits for the other members to apply the raise, so that an older version refuses their data
 /// directories by the time `upgrade finish` returns.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The interval at which a member checks the others while the cluster is below the level that it serves.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The software version of a member.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -80,6 +85,44 @@ impl Membership {
             peer_address,
             report,
         }
+    }
+
+    /// Raises an old cluster as soon as all members run this version. Returns when the cluster serves clients.
+    pub(super) async fn raise_to_served_level(self) {
+        while self.consensus.view().feature_level() < FeatureLevel::SERVED {
+            if self.consensus.view().needs_upgrade() {
+                self.try_raise_to_served_level().await;
+            }
+            sleep_to_tick(CHECK_INTERVAL).await;
+        }
+    }
+
+    async fn try_raise_to_served_level(&self) {
+        let problems = behind(&self.versions().await, FeatureLevel::NEWEST);
+        let is_blocked = !problems.is_empty();
+        self.upgrade_problems.send_replace(problems);
+        let _guard = self.change_lock.lock().await;
+        let status = self.consensus.status();
+        if !is_blocked && status.role == Role::Leader {
+            // The next check retries it.
+            drop(
+                self.raise(&status, FeatureLevel::SERVED, &self.deadline(APPLY_TIMEOUT))
+                    .await,
+            );
+        }
+    }
+
+    /// Why a cluster that needs an upgrade serves no clients yet, and what to do.
+    pub(crate) fn upgrade_obstacle(&self) -> String {
+        let cause = format!(
+            "the cluster serves clients when it has raised itself to feature level {}",
+            FeatureLevel::SERVED
+        );
+        let problems = self.upgrade_problems.borrow().join("; ");
+        if problems.is_empty() {
+            return format!("{cause}: retry in a moment");
+        }
+        format!("{cause}, but {problems}: start all members with this version, or remove those that are lost for good")
     }
 
     /// Rejects the request if not all members support the newest level. This runs before the request is sent to the

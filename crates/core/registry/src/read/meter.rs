@@ -50,7 +50,7 @@ async fn run(reader: Reader<impl ConsensusApi>, readiness: Readiness) {
             leader_requests.warn();
         }
         // An isolated member refuses requests, so an earlier confirmation must not make it ready.
-        if readiness.access_policy.obstacle(&reader.consensus.view()).is_some() {
+        if !readiness.may_serve(&reader.consensus.view()) {
             readiness.record_measurement(None);
         } else if readiness.is_ready() || !reader.consensus.may_be_isolated() {
             readiness.record_measurement(leader_requests.limit_freshness(reader.freshness.as_of()));

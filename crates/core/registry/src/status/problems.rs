@@ -67,7 +67,13 @@ impl Shared {
                 advice,
             ));
         }
-        if let Some(obstacle) = self.access_policy.obstacle(&self.consensus.view()) {
+        if self.consensus.view().needs_upgrade() {
+            problems.push(own(
+                ProblemKind::NotReady,
+                "serves no clients",
+                &self.membership.upgrade_obstacle(),
+            ));
+        } else if let Some(obstacle) = self.access_policy.obstacle(&self.consensus.view()) {
             problems.push(own(ProblemKind::NotReady, "serves no clients", obstacle));
         } else if !status.ready && Verdict::of(&problems) != Verdict::Unavailable {
             // An outage would already explain it.

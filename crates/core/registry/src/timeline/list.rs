@@ -30,8 +30,6 @@ pub struct EventQuery {
     pub address: Option<EventAddress>,
     /// Whether large revisions are summarized.
     pub is_grouped: bool,
-    /// Whether a long scan may return a page that is not full.
-    pub may_end_early: bool,
     /// The page.
     pub page: PageRequest<EventCursor>,
 }
@@ -185,7 +183,7 @@ impl EventQuery {
             }
             let Some(rest) = scanned.rest else { break };
             scan.range = rest;
-            if self.may_end_early && unscanned.is_none() && slice.left().is_err() {
+            if unscanned.is_none() && slice.left().is_err() {
                 unscanned = end_with_current_revision(&mut scan);
             }
         }

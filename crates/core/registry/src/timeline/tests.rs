@@ -94,7 +94,6 @@ fn query(range: EventRange, size: usize, is_grouped: bool) -> EventQuery {
         kinds: Vec::new(),
         address: None,
         is_grouped,
-        may_end_early: true,
         page: PageRequest::new(size, None),
     }
 }

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
 use quorate_model::{
-    ClusterAction, Consistency, FeatureLevel, PageRequest, Permission, ReadableServices, ResumePoint, keys::KeyScope,
+    ClusterAction, Consistency, PageRequest, Permission, ReadableServices, ResumePoint, keys::KeyScope,
 };
 use quorate_watch::ProxyAccess;
 use tokio_util::sync::CancellationToken;
@@ -14,9 +14,6 @@ use crate::{
     registry::Shared,
     watches::{KeyWatch, Parts, WatchStream, Watcher},
 };
-
-/// How long a member may take to confirm that the cluster has no keys yet.
-const LEVEL_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl CallerRegistry {
     /// Opens a watch stream for a client.
@@ -37,8 +34,6 @@ impl CallerRegistry {
         from: Option<ResumePoint>,
     ) -> Result<(Header, KeyWatch), Error> {
         let parts = self.watch_parts()?;
-        self.check_level(FeatureLevel::KEYS, &self.deadline(LEVEL_TIMEOUT))
-            .await?;
         let watch = KeyWatch::open(parts, client, scope, from).await?;
         Ok((self.header(&self.shared.reader.current_view()), watch))
     }

@@ -1,6 +1,6 @@
 //! `Bootstrap`: sets the identity of the cluster.
 
-use quorate_model::{ClusterId, Epoch, FeatureLevel, MemberId, Revision};
+use quorate_model::{ClusterId, Epoch, FeatureLevel, MemberId, Revision, old_rules};
 
 use super::Applied;
 use crate::{Cluster, Outcome, Rejection, State};
@@ -21,7 +21,7 @@ pub(super) fn apply(
         None => {
             state.bootstrap(requested, MemberId::FIRST);
             state.raise_feature_level(level);
-            if enforces_access && level >= FeatureLevel::ACCESS {
+            if enforces_access && level >= old_rules::ACCESS {
                 state.set_enforced(true);
             }
         }

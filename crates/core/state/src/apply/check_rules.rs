@@ -2,8 +2,8 @@
 //! critical removes its instance. Neither happens under a guard.
 
 use quorate_model::{
-    CheckName, CheckOptions, CheckOutput, CheckState, Checks, FeatureLevel, Health, Incarnation, Instance, InstanceKey,
-    InstanceSpec, Lease, LeaseId, LeaseKind, LeaseTtl, LogTime, RemoveAfter, Sequence, Verdict, limits,
+    CheckName, CheckOptions, CheckOutput, CheckState, Checks, Health, Incarnation, Instance, InstanceKey, InstanceSpec,
+    Lease, LeaseId, LeaseKind, LeaseTtl, LogTime, RemoveAfter, Sequence, Verdict, limits, old_rules,
 };
 
 use super::update_instance;
@@ -17,14 +17,14 @@ use crate::{
 const WITHHELD: &str = "an earlier probe of this instance or address has failed, so the initial result does not apply";
 
 /// Rejects a write that may start timers if there is no capacity for them and for a lease of the instance.
-/// From [`FeatureLevel::TOKEN_SHARES`] on, only the checks count that it adds to the `current` instance.
+/// From feature level 4 on, only the checks count that it adds to the `current` instance.
 pub(super) fn check_capacity(state: &State, checks: &Checks, current: Option<&Instance>) -> Result<(), Rejection> {
     let timers = |checks: &Checks| {
         (0..checks.len())
             .filter(|index| checks.options(*index).ttl.is_some())
             .count()
     };
-    let current = current.filter(|_| state.feature_level() >= FeatureLevel::TOKEN_SHARES);
+    let current = current.filter(|_| state.feature_level() >= old_rules::TOKEN_SHARES);
     match timers(checks).saturating_sub(current.map_or(0, |it| timers(it.spec().checks()))) {
         0 => Ok(()),
         added => state.leases().check_capacity(state.sender_token(), added + 1),
@@ -113,7 +113,7 @@ fn start_timer(state: &mut State, ttl: LeaseTtl) -> Option<LeaseId> {
     };
     let record = LeaseRecord::new(lease, Sequence::FIRST, state.revision());
     // Without its timer, a check would pass for ever.
-    let inserted = if state.feature_level() >= FeatureLevel::TOKEN_SHARES {
+    let inserted = if state.feature_level() >= old_rules::TOKEN_SHARES {
         state.put_lease(state.created_by_sender(record))
     } else {
         state.insert_lease(record)

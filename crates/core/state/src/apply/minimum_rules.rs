@@ -5,8 +5,8 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use quorate_model::{
-    AnyOverrideTarget, Availability, FeatureLevel, Instance, InstanceKey, NamespaceName, Override, OverrideSpec,
-    ServiceKey, limits,
+    AnyOverrideTarget, Availability, Instance, InstanceKey, NamespaceName, Override, OverrideSpec, ServiceKey, limits,
+    old_rules,
 };
 
 use crate::{Event, Mutation, Rejection, Shortfall, State, overrides::Overrides};
@@ -87,7 +87,7 @@ impl AvailableCounts {
 
 /// From level 4 on, a copy does not replace a local instance: its source may be draining it at the same time.
 fn counts_copies(state: &State) -> bool {
-    state.feature_level() < FeatureLevel::CLAIMS
+    state.feature_level() < old_rules::CLAIMS
 }
 
 /// Rejects an override that would leave a service fewer instances than its minimum. An override of a version must also
@@ -103,7 +103,7 @@ pub(super) fn check_override(state: &State, spec: &OverrideSpec) -> Result<(), R
 
 /// Rejects the removal of an override that would uncover the weight 0, and leave fewer instances than the minimum.
 pub(super) fn check_clearing(state: &State, target: &AnyOverrideTarget) -> Result<(), Rejection> {
-    if state.feature_level() < FeatureLevel::TRAFFIC {
+    if state.feature_level() < old_rules::TRAFFIC {
         return Ok(());
     }
     let mut after = state.overrides().clone();

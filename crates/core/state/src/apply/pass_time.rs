@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use quorate_model::{Availability, FeatureLevel, GuardScope, InstanceKey, LeaseId, LogTime, limits};
+use quorate_model::{Availability, GuardScope, InstanceKey, LeaseId, LogTime, limits, old_rules};
 
 use super::{check_rules, guard_rules, update_instance};
 use crate::{
@@ -37,7 +37,7 @@ fn remaining_events(events: &[Event]) -> usize {
 
 /// Whether the due changes of one kind cost more than `max`, so that they have to share entries with later ones.
 fn has_backlog(state: &State, mut costs: impl Iterator<Item = usize>, max: usize) -> bool {
-    state.feature_level() >= FeatureLevel::TOKEN_SHARES && costs.try_fold(max, usize::checked_sub).is_none()
+    state.feature_level() >= old_rules::TOKEN_SHARES && costs.try_fold(max, usize::checked_sub).is_none()
 }
 
 /// Selects `count` due changes from several orders in turn. The newest are one of these, so that a burst does not delay
@@ -101,7 +101,7 @@ fn drop_guards(state: &mut State, now: LogTime, events: &mut Vec<Event>) -> usiz
 
 /// The events that expiries leave for the removal of critical instances: up to a quarter of the remaining ones.
 fn reserved_for_removals(state: &State, now: LogTime, events: &[Event]) -> usize {
-    if state.feature_level() < FeatureLevel::TOKEN_SHARES {
+    if state.feature_level() < old_rules::TOKEN_SHARES {
         return 0;
     }
     let due = state.check_deadlines().removals().take_while(|(at, _)| *at <= now);

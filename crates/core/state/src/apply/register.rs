@@ -2,7 +2,7 @@
 
 use quorate_model::{
     Availability, CheckState, FeatureLevel, Holder, Incarnation, Instance, InstanceKey, InstanceParts, InstanceSpec,
-    Lease, LeaseId, LeaseKind, LeaseTtl, Lifetime, RemoveAfter, Sequence, Takeover, limits,
+    Lease, LeaseId, LeaseKind, LeaseTtl, Lifetime, RemoveAfter, Sequence, Takeover, limits, old_rules,
 };
 
 use super::{MutationApplied, check_rules, update_instance};
@@ -190,10 +190,7 @@ fn resolve_lease(
             let lease = request.own_lease(state, *ttl);
             let id = lease.id;
             // An entry creates one lease, which its registrations share.
-            if let Some(record) = state
-                .lease(id)
-                .filter(|_| state.feature_level() >= FeatureLevel::ATOMIC)
-            {
+            if let Some(record) = state.lease(id).filter(|_| state.feature_level() >= old_rules::ATOMIC) {
                 return share_own_lease(record, &lease);
             }
             state.insert_lease(LeaseRecord::new(lease, Sequence::FIRST, state.revision()))?;

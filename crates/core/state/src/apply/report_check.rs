@@ -1,6 +1,6 @@
 //! `ReportCheck`: records the result of a check that the client itself runs.
 
-use quorate_model::{CheckName, CheckOutput, FeatureLevel, Generation, InstanceKey, Verdict};
+use quorate_model::{CheckName, CheckOutput, Generation, InstanceKey, Verdict, old_rules};
 
 use super::{MutationApplied, check_rules, require_instance, update_instance};
 use crate::{Effect, MutationOutcome, Rejection, State};
@@ -31,7 +31,7 @@ pub(super) fn apply(
     // A check may start critical, or fail for a new reason. Those with a TTL repeat their results too often for this.
     if verdict == Verdict::Critical
         && current.spec().checks().options(index).ttl.is_none()
-        && state.feature_level() >= FeatureLevel::FAILURE_OUTPUTS
+        && state.feature_level() >= old_rules::FAILURE_OUTPUTS
     {
         after.output = output.clone();
     }

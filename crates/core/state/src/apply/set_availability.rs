@@ -1,7 +1,7 @@
 //! `SetAvailability`: sets the availability that the owner or an operator intends for an instance.
 
 use quorate_model::{
-    Availability, DrainTime, FeatureLevel, Generation, InstanceKey, InstancePatch, InstanceSpec, Metadata,
+    Availability, DrainTime, Generation, InstanceKey, InstancePatch, InstanceSpec, Metadata, old_rules,
 };
 
 use super::{MutationApplied, require_instance, update_instance};
@@ -30,7 +30,7 @@ pub(super) fn apply(
         Availability::Enabled | Availability::Disabled => None,
     };
     let replaces_drain =
-        current.availability() == Availability::Draining && state.feature_level() >= FeatureLevel::TRAFFIC;
+        current.availability() == Availability::Draining && state.feature_level() >= old_rules::TRAFFIC;
     let unmarked = replaces_drain.then(|| without_own_drain(current.spec())).flatten();
     if unmarked.is_none() && current.availability() == availability && current.drains_until() == drains_until {
         return Ok((outcome(current.modify_revision(), Effect::Unchanged), None));

@@ -1,6 +1,6 @@
 //! `Update`: changes parts of an instance's spec.
 
-use quorate_model::{FeatureLevel, Generation, InstanceKey, InstancePatch, InstanceSpec, InvalidValue};
+use quorate_model::{Generation, InstanceKey, InstancePatch, InstanceSpec, InvalidValue, old_rules};
 
 use super::{MutationApplied, require_instance, update_instance};
 use crate::{Effect, Limit, MutationOutcome, Rejection, State};
@@ -32,7 +32,7 @@ pub(super) fn apply(
 /// Applies the limit of the feature level to a spec that the state has combined from valid parts. Only its size can be
 /// invalid.
 pub(super) fn check_len(state: &State, spec: Result<InstanceSpec, InvalidValue>) -> Result<InstanceSpec, Rejection> {
-    let allows_large = state.feature_level() >= FeatureLevel::LARGE_INSTANCES;
+    let allows_large = state.feature_level() >= old_rules::LARGE_INSTANCES;
     let limit = match spec {
         Ok(spec) if allows_large || !spec.is_large() => return Ok(spec),
         Err(error) if allows_large && error.what() == "instance" => Limit::LargeInstanceLen,

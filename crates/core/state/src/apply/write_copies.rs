@@ -1,10 +1,10 @@
 //! `WriteCopies`: creates, replaces and removes the copies of an origin. The cluster manages their leases.
 
 use quorate_model::{
-    Availability, FeatureLevel, Incarnation, Instance, InstanceKey, InstanceParts, InstanceSpec, Lease, LeaseId,
-    LeaseKind, LeaseTtl, RemoveAfter, Sequence,
+    Availability, Incarnation, Instance, InstanceKey, InstanceParts, InstanceSpec, Lease, LeaseId, LeaseKind, LeaseTtl,
+    RemoveAfter, Sequence,
     claim::{self, ClaimRequest},
-    limits,
+    limits, old_rules,
 };
 
 use super::{Applied, MutationApplied, quota_rules, update_instance};
@@ -178,7 +178,7 @@ fn lease_with_room(state: &mut State, write: &CopyWrite) -> Result<LeaseId, Reje
 
 fn check_origin_capacity(state: &State, write: &CopyWrite) -> Result<(), Rejection> {
     let is_new = !state.has_origin(&write.namespace, &write.origin.name) && state.claim(&write.key()).is_none();
-    if is_new && state.feature_level() >= FeatureLevel::TOKEN_SHARES {
+    if is_new && state.feature_level() >= old_rules::TOKEN_SHARES {
         state.check_creation(Counted::Origins, state.sender_token())?;
     } else if is_new && state.origins().len() >= limits::ORIGINS_MAX {
         let reason = format!(

@@ -2,7 +2,7 @@
 
 use quorate_model::{
     AnyOverrideTarget, ClusterAction, FeatureLevel, Incarnation, LeaseId, Owner, Permission, RequestKey, RuleKind,
-    ServiceAction,
+    ServiceAction, old_rules,
 };
 
 use crate::{
@@ -68,7 +68,7 @@ impl Command {
     pub fn properties(&self) -> CommandProperties<'_> {
         let member = || CommandProperties::new(Requirement::Member);
         let caller = |permission| CommandProperties::new(Requirement::Permission(permission));
-        let access = || caller(Permission::Cluster(ClusterAction::ManageAccess)).at(FeatureLevel::ACCESS);
+        let access = || caller(Permission::Cluster(ClusterAction::ManageAccess)).at(old_rules::ACCESS);
         match self {
             Self::Mutate(mutation) => CommandProperties::new(Requirement::Mutation(mutation)).with(mutation),
             Self::Batch { key, items } => {
@@ -76,25 +76,25 @@ impl Command {
                 items.iter().fold(batch, |batch, (_, mutation)| batch.with(mutation))
             }
             Self::Atomic(batch) => {
-                let properties = CommandProperties::new(Requirement::Atomic(batch)).at(FeatureLevel::ATOMIC);
+                let properties = CommandProperties::new(Requirement::Atomic(batch)).at(old_rules::ATOMIC);
                 batch.mutations().fold(properties, CommandProperties::with)
             }
             Self::GrantLease { owner, incarnation, .. } => {
                 CommandProperties::new(Requirement::Grant(owner.as_ref(), *incarnation)).growing()
             }
-            Self::GrantUnguardedLease(grant) => CommandProperties::of_grant(grant).at(FeatureLevel::UNGUARDED_LEASES),
-            Self::GrantWithSecret(grant, _) => CommandProperties::of_grant(grant).at(FeatureLevel::TOKEN_SHARES),
+            Self::GrantUnguardedLease(grant) => CommandProperties::of_grant(grant).at(old_rules::UNGUARDED_LEASES),
+            Self::GrantWithSecret(grant, _) => CommandProperties::of_grant(grant).at(old_rules::TOKEN_SHARES),
             Self::RevokeLease { id } => CommandProperties::new(Requirement::Lease(*id)),
             Self::SetOverride { spec, force, .. } => {
-                CommandProperties::of_override(spec.target(), force.then_some(FeatureLevel::GOVERNANCE)).growing()
+                CommandProperties::of_override(spec.target(), force.then_some(old_rules::GOVERNANCE)).growing()
             }
             Self::ClearOverride { target, force } => {
-                CommandProperties::of_override(target, force.then_some(FeatureLevel::TRAFFIC))
+                CommandProperties::of_override(target, force.then_some(old_rules::TRAFFIC))
             }
             Self::SetServiceSettings {
                 service, min_available, ..
             } => {
-                let level = min_available.map_or(FeatureLevel::ZERO, |_| FeatureLevel::GOVERNANCE);
+                let level = min_available.map_or(FeatureLevel::ZERO, |_| old_rules::GOVERNANCE);
                 caller(Permission::Service(ServiceAction::Operate, service.clone()))
                     .growing()
                     .at(level)
@@ -103,28 +103,28 @@ impl Command {
             Self::DropGuard { scope } => caller(Permission::to_guard(scope)).affecting_others(),
             Self::WriteKeys(write) => CommandProperties {
                 grows: write.transaction.grows(),
-                ..CommandProperties::new(Requirement::Keys(write)).at(FeatureLevel::KEYS)
+                ..CommandProperties::new(Requirement::Keys(write)).at(old_rules::KEYS)
             },
             // Programs have to elect their leaders while a disk is full, too.
             Self::GrantStrictLease(grant, _) => {
                 let requirement = Requirement::StrictGrant(grant.owner.as_ref(), grant.incarnation);
-                CommandProperties::new(requirement).at(FeatureLevel::KEYS)
+                CommandProperties::new(requirement).at(old_rules::KEYS)
             }
-            Self::Consul(command) => CommandProperties::of_consul(command).at(FeatureLevel::KEYS),
-            Self::WriteCopies(write) => CommandProperties::of_copies(write).at(FeatureLevel::MIRRORS),
-            Self::SetRole { role } if role.sets(RuleKind::Mirror) => access().growing().at(FeatureLevel::MIRRORS),
-            Self::SetQuota(..) => caller(Permission::Cluster(ClusterAction::Manage)).at(FeatureLevel::QUOTAS),
-            Self::SetStoreSize(_) => caller(Permission::Cluster(ClusterAction::Manage)).at(FeatureLevel::KEYS),
-            Self::SetRoleIf(..) => access().growing().at(FeatureLevel::ROLE_CONDITIONS),
-            Self::SetRole { role } if role.sets(RuleKind::Keys) => access().growing().at(FeatureLevel::KEYS),
+            Self::Consul(command) => CommandProperties::of_consul(command).at(old_rules::KEYS),
+            Self::WriteCopies(write) => CommandProperties::of_copies(write).at(old_rules::MIRRORS),
+            Self::SetRole { role } if role.sets(RuleKind::Mirror) => access().growing().at(old_rules::MIRRORS),
+            Self::SetQuota(..) => caller(Permission::Cluster(ClusterAction::Manage)).at(old_rules::QUOTAS),
+            Self::SetStoreSize(_) => caller(Permission::Cluster(ClusterAction::Manage)).at(old_rules::KEYS),
+            Self::SetRoleIf(..) => access().growing().at(old_rules::ROLE_CONDITIONS),
+            Self::SetRole { role } if role.sets(RuleKind::Keys) => access().growing().at(old_rules::KEYS),
             Self::SetRole { .. } | Self::CreateToken { .. } => access().growing(),
             Self::SetEnforcement { .. } | Self::DeleteRole { .. } | Self::RevokeToken { .. } => access(),
-            Self::EndLeases(_) => access().at(FeatureLevel::TOKEN_SHARES),
+            Self::EndLeases(_) => access().at(old_rules::TOKEN_SHARES),
             Self::LapseRestoredLeases { .. } => member().affecting_others().at(FeatureLevel::LAST_RESORT),
             Self::RecordUse(crate::RecordedUse::ClientBound(_)) => member().at(FeatureLevel::CLIENT_BOUND),
             Self::RecordUse(crate::RecordedUse::Backup(_)) => member().at(FeatureLevel::BACKUP_TIME),
-            Self::RecordUse(_) => member().at(FeatureLevel::TRAFFIC),
-            Self::FailDeniedChecks(..) => member().affecting_others().at(FeatureLevel::TOKEN_SHARES),
+            Self::RecordUse(_) => member().at(old_rules::TRAFFIC),
+            Self::FailDeniedChecks(..) => member().affecting_others().at(old_rules::TOKEN_SHARES),
             Self::ExpireOverrides | Self::LapseLeases { .. } | Self::PassTime => member().affecting_others(),
             Self::ReportChecks { items, .. } => {
                 let levels = items.iter().map(|report| report.key.id.required_level());
@@ -167,11 +167,11 @@ impl<'a> CommandProperties<'a> {
             }
             ConsulCommand::WriteQuery(write) => Self {
                 grows: write.definition.is_some(),
-                ..Self::new(Requirement::Query(write)).at(FeatureLevel::QUERIES)
+                ..Self::new(Requirement::Query(write)).at(old_rules::QUERIES)
             },
             ConsulCommand::ImportToken(..) => {
                 let requirement = Requirement::Permission(Permission::Cluster(ClusterAction::ManageAccess));
-                Self::new(requirement).growing().at(FeatureLevel::IMPORTED_TOKENS)
+                Self::new(requirement).growing().at(old_rules::IMPORTED_TOKENS)
             }
             ConsulCommand::DestroySession(id) => Self::new(Requirement::Lease(id.lease())),
         }
@@ -179,7 +179,7 @@ impl<'a> CommandProperties<'a> {
 
     fn of_override(target: &AnyOverrideTarget, level_of_force: Option<FeatureLevel>) -> Self {
         let level = level_of_force
-            .or(target.is_version().then_some(FeatureLevel::GOVERNANCE))
+            .or(target.is_version().then_some(old_rules::GOVERNANCE))
             .or(target.instance().map(|key| key.id.required_level()));
         let properties = Self::new(Requirement::Permission(Permission::to_operate(target)));
         properties.affecting_others().at(level.unwrap_or_default())
@@ -192,8 +192,8 @@ impl<'a> CommandProperties<'a> {
             // The first standby copies of a service can replace the instances that a guard keeps.
             affects_other_instances: write.origin.standby,
             level: match write.writer {
-                crate::CopyWriter::Unnamed => FeatureLevel::MIRRORS,
-                crate::CopyWriter::Process(_) | crate::CopyWriter::Claiming(_) => FeatureLevel::CLAIMS,
+                crate::CopyWriter::Unnamed => old_rules::MIRRORS,
+                crate::CopyWriter::Process(_) | crate::CopyWriter::Claiming(_) => old_rules::CLAIMS,
             },
             ..Self::new(Requirement::Copies(write))
         };

@@ -282,7 +282,7 @@ impl LeaseRecord {
     }
 
     /// The record of the caller that granted the lease. Absent if it was granted below
-    /// [`FeatureLevel::SENDERS`](quorate_model::FeatureLevel::SENDERS), or by a caller without a `register` rule while
+    /// feature level 3, or by a caller without a `register` rule while
     /// access was open. The lease of a single registration needs none, because it ends with its last instance.
     pub fn grantor(&self) -> Option<&Grantor> {
         self.creator.as_ref()?.grantor.as_ref()

@@ -1,6 +1,6 @@
 //! Lookups of leases that depend on a token.
 
-use quorate_model::{FeatureLevel, Incarnation, Instance, LeaseId, Owner, TokenId};
+use quorate_model::{Incarnation, Instance, LeaseId, Owner, TokenId, old_rules};
 
 use super::{Team, TeamToken};
 use crate::{LeaseRecord, Sender, State};
@@ -45,7 +45,7 @@ impl State {
         token: Option<TokenId>,
     ) -> Option<&LeaseRecord> {
         let candidates = || self.leases().of_holder(owner, incarnation);
-        let is_judged = self.access().is_enforced() && self.feature_level() >= FeatureLevel::TOKEN_SHARES;
+        let is_judged = self.access().is_enforced() && self.feature_level() >= old_rules::TOKEN_SHARES;
         let oldest = candidates().next()?;
         candidates().find(|record| record.token() == token).or_else(|| {
             let Some(token) = token.filter(|_| is_judged) else {
@@ -73,7 +73,7 @@ impl State {
         let is_agent = owner.is_some_and(|it| it.as_str().starts_with(AGENT_OWNER_PREFIX));
         let token = self
             .sender_token()
-            .filter(|_| is_agent && self.feature_level() >= FeatureLevel::TOKEN_SHARES);
+            .filter(|_| is_agent && self.feature_level() >= old_rules::TOKEN_SHARES);
         let Some(roles) = token.map(|id| self.access().roles_of(Sender::Token(id))) else {
             return Vec::new();
         };
@@ -89,6 +89,6 @@ impl State {
     fn is_protected(&self, record: &LeaseRecord) -> bool {
         record.grantor().is_some()
             || record.strict().is_some()
-            || (record.instance_count() > 0 && self.feature_level() >= FeatureLevel::TOKEN_SHARES)
+            || (record.instance_count() > 0 && self.feature_level() >= old_rules::TOKEN_SHARES)
     }
 }

@@ -9,9 +9,10 @@ use std::{
 };
 
 use quorate_model::{
-    AnyOverrideTarget, CheckName, FeatureLevel, GuardScope, Health, InstanceId, InstanceKey, InstanceSpec, LeaseId,
-    Metadata, ServiceKey, Verdict,
+    AnyOverrideTarget, CheckName, GuardScope, Health, InstanceId, InstanceKey, InstanceSpec, LeaseId, Metadata,
+    ServiceKey, Verdict,
     keys::{self, Key, KeyScope, PackedEntry, TransactionParts, limits::VALUE_LEN_MAX},
+    old_rules,
     traffic::{ExactWeights, Scale},
 };
 
@@ -95,7 +96,7 @@ impl State {
 
     /// The instances that may be on any node, until the first record of a node builds their index.
     fn unindexed_instances(&self) -> usize {
-        let is_unindexed = self.feature_level >= FeatureLevel::TRAFFIC && !self.traffic.has_index();
+        let is_unindexed = self.feature_level >= old_rules::TRAFFIC && !self.traffic.has_index();
         usize::from(is_unindexed) * self.instance_count()
     }
 }
@@ -242,7 +243,7 @@ impl Estimate<'_> {
         let Some(weights) = weights else { return };
         let needed = Scale::fitting(weights.at(Health::Passing).max(weights.at(Health::Warning)));
         let (coarsest, count) = self.state.traffic.coarsest(service.key()).unwrap_or((Scale::Fine, 0));
-        if needed == Scale::Fine || self.state.feature_level < FeatureLevel::TRAFFIC {
+        if needed == Scale::Fine || self.state.feature_level < old_rules::TRAFFIC {
             return;
         }
         if needed > coarsest || needed == coarsest && service.serving_among(count) <= 1 {

@@ -2,9 +2,9 @@
 
 use imbl::{OrdMap, OrdSet};
 use quorate_model::{
-    FeatureLevel, Instance, LeaseId, LogTime,
+    Instance, LeaseId, LogTime,
     claim::{ClaimAction, ClaimRequest, ClaimRole, ClaimStatus, DEMOTE_AFTER_MS},
-    limits,
+    limits, old_rules,
     traffic::Traffic,
 };
 
@@ -226,7 +226,7 @@ impl State {
         let (OriginObject::Claim(_, Claim { lease: id, .. }) | OriginObject::Demotion(id, _)) = &object;
         let is_unused = !self.claims.by_lease.contains_key(id) && !self.claims.demotions.contains_key(id);
         let record = self.lease(*id).filter(|it| it.holds_copies() && is_unused);
-        let Some(record) = record.filter(|_| self.feature_level >= FeatureLevel::CLAIMS) else {
+        let Some(record) = record.filter(|_| self.feature_level >= old_rules::CLAIMS) else {
             return false;
         };
         let (is_empty, has_lapsed) = (record.instance_count() == 0, record.lapsed().is_some());

@@ -4,7 +4,7 @@
 
 use imbl::OrdMap;
 use quorate_model::{
-    AnyOverrideTarget, FeatureLevel, GuardScope, Instance, NamespaceName, OriginName, ServiceKey, TokenId,
+    AnyOverrideTarget, GuardScope, Instance, NamespaceName, OriginName, ServiceKey, TokenId, old_rules,
     prepared_query::QueryId,
 };
 
@@ -110,9 +110,8 @@ impl State {
 
     /// Rejects the token of an object that does not exist, or has one already.
     pub(super) fn restore_creator(&mut self, object: &Created, token: TokenId) -> bool {
-        let is_valid = self.feature_level >= FeatureLevel::TOKEN_SHARES
-            && self.has_created(object)
-            && self.creator(object).is_none();
+        let is_valid =
+            self.feature_level >= old_rules::TOKEN_SHARES && self.has_created(object) && self.creator(object).is_none();
         if is_valid {
             self.set_creator(object, Some(token));
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_model::{Check, FeatureLevel, Health, Instance, InstanceKey, InstanceSpec, TokenId};
+use quorate_model::{Check, Health, Instance, InstanceKey, InstanceSpec, TokenId, old_rules};
 
 use super::State;
 use crate::{
@@ -17,7 +17,7 @@ const RECORDED_PROBES_MAX: usize = 2;
 impl State {
     /// Whether a probe of a new registration has something in common with a failed probe.
     pub(crate) fn has_failed_probe(&self, key: &InstanceKey, spec: &InstanceSpec, check: &Check) -> bool {
-        if self.feature_level < FeatureLevel::FAILED_PROBES || !check.probe.is_active() {
+        if self.feature_level < old_rules::FAILED_PROBES || !check.probe.is_active() {
             return false;
         }
         let team = self.access.team_of(&key.service_key());
@@ -49,7 +49,7 @@ impl State {
 
     /// Records the probes that have failed, and ends the records of probes that have become healthy.
     pub(super) fn follow_failed_probes(&mut self, before: &Instance, after: Option<&Instance>) {
-        if self.feature_level < FeatureLevel::FAILED_PROBES
+        if self.feature_level < old_rules::FAILED_PROBES
             || are_all_healthy(before) && after.is_none_or(are_all_healthy)
             || after.is_some_and(|after| has_same_results(before, after))
         {
@@ -109,8 +109,7 @@ impl State {
 
     /// Returns false if the feature level has no records, or the subject has a record already.
     pub(super) fn put_failure(&mut self, failure: Failure) -> bool {
-        let is_valid =
-            self.feature_level >= FeatureLevel::FAILED_PROBES && !self.failed_probes.contains(&failure.subject);
+        let is_valid = self.feature_level >= old_rules::FAILED_PROBES && !self.failed_probes.contains(&failure.subject);
         if is_valid {
             self.add_to_hash(&ObjectV1::from(&failure));
             if let Some(evicted) = self.failed_probes.insert(failure, FAILURES_MAX) {

@@ -52,13 +52,6 @@ impl State {
         Count::of(self, command).map(Count::total)
     }
 
-    /// The fan-out if commands in flight have taken out all other instances. No result of an entry depends on it.
-    pub fn fan_out_near_failovers(&self, command: &Command) -> Option<FanOut> {
-        let mut count = Count::of(self, command)?;
-        count.services.values_mut().for_each(ServiceChanges::assume_failover);
-        Some(count.total())
-    }
-
     /// Rejects a command whose fan-out is above `max`.
     pub(super) fn check_fan_out(&mut self, command: &Command, max: FanOut) -> Result<(), Rejection> {
         let Some(count) = Count::of(self, command) else {

@@ -2,7 +2,7 @@
 
 use std::iter;
 
-use quorate_model::{AnyOverrideTarget, FeatureLevel, LogTime, MinAvailable, NamespaceName, ServiceKey, ServiceName};
+use quorate_model::{AnyOverrideTarget, LogTime, MinAvailable, NamespaceName, ServiceKey, ServiceName, old_rules};
 
 use super::{Created, State};
 use crate::{Event, format::ObjectV1};
@@ -21,7 +21,7 @@ impl State {
 
     /// Whether only instances with a port count, because the other instances cannot take over their clients.
     pub(crate) fn minimum_needs_port(&self, key: &ServiceKey) -> bool {
-        self.feature_level >= FeatureLevel::TRAFFIC
+        self.feature_level >= old_rules::TRAFFIC
             && self
                 .catalog
                 .service(key)
@@ -103,7 +103,7 @@ impl State {
     /// Rejects a minimum that exists already, or needs a higher feature level.
     pub(super) fn restore_minimum(&mut self, service: &ServiceKey, minimum: MinAvailable) -> bool {
         let is_new = !self.minimums.contains_key(service);
-        let is_valid = is_new && minimum.is_set() && self.feature_level >= FeatureLevel::GOVERNANCE;
+        let is_valid = is_new && minimum.is_set() && self.feature_level >= old_rules::GOVERNANCE;
         if is_valid {
             self.put_minimum(service, minimum);
         }

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use quorate_model::{
-    ClusterAction, FeatureLevel, LeaseId, Permission, ServiceAction, TokenId,
+    ClusterAction, LeaseId, Permission, ServiceAction, TokenId,
     keys::{ConsulSessionId, Key, KeyAction, KeyEntry, KeyPermission, KeyVersion, Stamp},
+    old_rules,
 };
 
 use super::State;
@@ -113,7 +114,7 @@ impl State {
 
     /// The holders of the old cluster may still be working, also those of locks that are newer than the snapshot.
     pub(super) fn break_all_locks(&mut self) {
-        if self.feature_level >= FeatureLevel::KEYS {
+        if self.feature_level >= old_rules::KEYS {
             self.keys.delay_all(self.log_time);
         }
         for id in self.leases.strict_ids().clone() {
@@ -136,7 +137,7 @@ impl State {
             self.leases.set_held(holder.lease, &entry.key, true);
         }
         let now = self.revision();
-        self.feature_level >= FeatureLevel::KEYS && self.keys.restore(object, now)
+        self.feature_level >= old_rules::KEYS && self.keys.restore(object, now)
     }
 
     /// Lets the tokens that may save snapshots now do so when those contain keys, so that no backup stops.

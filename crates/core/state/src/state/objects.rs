@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_model::{
     AnyOverrideTarget, FeatureLevel, GuardScope, Instance, InstanceId, InstanceKey, InstanceParts, JoinNonce, LeaseId,
     LogTime, MemberId, NamespaceName, Override, Revision, Role, RoleName, Sequence, ServiceKey, ServiceName,
-    ServiceSettings, Token, TokenId, limits,
+    ServiceSettings, Token, TokenId, limits, old_rules,
 };
 
 use super::{BootstrappedCluster, Cluster, Created, State};
@@ -75,7 +75,7 @@ impl State {
             self.remove_from_hash(&object);
         }
         self.feature_level = level;
-        if level >= FeatureLevel::UNDO {
+        if level >= old_rules::UNDO {
             self.keys.isolate_prefixes();
         }
         if let Some(object) = ObjectV1::feature_level(level) {
@@ -483,7 +483,7 @@ impl State {
 
     /// Confines a guard to faults. Returns false if that is not possible, see [`Guards::confine`].
     pub(crate) fn confine_guard(&mut self, scope: &GuardScope, faults: &[Fault]) -> bool {
-        let is_confined = self.feature_level >= FeatureLevel::TOKEN_SHARES && self.guards.confine(scope, faults);
+        let is_confined = self.feature_level >= old_rules::TOKEN_SHARES && self.guards.confine(scope, faults);
         if is_confined {
             self.add_to_hash(&ObjectV1::guard_faults(scope, faults));
         }
@@ -585,7 +585,7 @@ impl State {
             ..self.access.enforcement()
         });
         // Open access lets watchers read more keys, for which they need the whole state.
-        if enforced || self.feature_level >= FeatureLevel::KEYS {
+        if enforced || self.feature_level >= old_rules::KEYS {
             self.record_narrowed_access();
         }
     }

@@ -4,7 +4,7 @@ use std::{ops::Bound, sync::Arc};
 
 use imbl::OrdMap;
 use quorate_model::{
-    AnyPermission, FeatureLevel, Permission, Revision, ServiceAction,
+    AnyPermission, Permission, Revision, ServiceAction, old_rules,
     prepared_query::{QueryDefinition, QueryId, QueryName, StoredQuery},
 };
 
@@ -124,7 +124,7 @@ impl State {
     }
 
     pub(super) fn restore_query(&mut self, query: StoredQuery) -> bool {
-        let is_valid = self.feature_level >= FeatureLevel::QUERIES
+        let is_valid = self.feature_level >= old_rules::QUERIES
             && self.queries.get(query.id).is_none()
             && !self.queries.is_taken(&query.definition.name, query.id);
         if is_valid {

@@ -1,8 +1,9 @@
 //! The quotas of the state, and the usage of a pattern.
 
 use quorate_model::{
-    FeatureLevel, NamespaceName, ServiceKey, ServiceName,
+    NamespaceName, ServiceKey, ServiceName,
     keys::{KeyPattern, KeyPrefix, KeyScope},
+    old_rules,
 };
 
 use super::State;
@@ -83,7 +84,7 @@ impl State {
     pub(super) fn restore_quota(&mut self, pattern: &KeyPattern, limits: QuotaLimits) -> bool {
         let comes_first = self.instance_count() == 0 && self.keys.is_empty();
         let is_new = !limits.is_empty() && !self.quotas.all().contains_key(pattern);
-        self.feature_level >= FeatureLevel::QUOTAS && comes_first && is_new && self.set_quota(pattern, limits).is_ok()
+        self.feature_level >= old_rules::QUOTAS && comes_first && is_new && self.set_quota(pattern, limits).is_ok()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use quorate_model::{
     Checks, FeatureLevel, GuardScope, Instance, JoinNonce, Lapse, LogTime, MemberId, RoleName, ServiceKey,
-    ServiceSettings,
+    ServiceSettings, old_rules,
 };
 
 use super::{BootstrappedCluster, State};
@@ -164,7 +164,7 @@ impl State {
                 let is_valid = self.supports_access() && has_roles && self.access.check_token_capacity().is_ok();
                 is_valid && self.put_token(token)
             }
-            Object::BackupToken(id) => self.feature_level >= FeatureLevel::KEYS && self.add_backup_token(id),
+            Object::BackupToken(id) => self.feature_level >= old_rules::KEYS && self.add_backup_token(id),
             Object::Minimum(service, minimum) => self.restore_minimum(&service, minimum),
             Object::Origin(object) => self.restore_origin_object(object),
             Object::Creator(object, token) => self.restore_creator(&object, token),
@@ -172,8 +172,8 @@ impl State {
             Object::ProbeFailure(failure) => self.put_failure(failure),
             Object::Query(query) => self.restore_query(query),
             Object::Quota(pattern, limits) => self.restore_quota(&pattern, limits),
-            Object::XdsUse => self.feature_level >= FeatureLevel::TRAFFIC && self.record_xds_use(),
-            Object::MirrorUse(it) => self.feature_level >= FeatureLevel::TRAFFIC && self.record_mirror(&it, true),
+            Object::XdsUse => self.feature_level >= old_rules::TRAFFIC && self.record_xds_use(),
+            Object::MirrorUse(it) => self.feature_level >= old_rules::TRAFFIC && self.record_mirror(&it, true),
             Object::ClientBound(seconds) => {
                 self.feature_level >= FeatureLevel::CLIENT_BOUND
                     && self.client_bound_s == 0
@@ -185,7 +185,7 @@ impl State {
             Object::Lease(record) => self.bootstrapped.is_some() && self.restore_lease(record),
             Object::RetainedOutcome { key, outcome } => self.retain_outcome(key, outcome),
             Object::Override(current) => {
-                let has_level = !current.spec.target().is_version() || self.feature_level >= FeatureLevel::GOVERNANCE;
+                let has_level = !current.spec.target().is_version() || self.feature_level >= old_rules::GOVERNANCE;
                 let is_valid = has_level && self.bootstrapped.is_some();
                 is_valid && matches!(self.put_override(current), Event::OverrideSet { previous: None, .. })
             }
@@ -210,7 +210,7 @@ impl State {
     }
 
     fn supports_access(&self) -> bool {
-        self.bootstrapped.is_some() && self.feature_level >= FeatureLevel::ACCESS
+        self.bootstrapped.is_some() && self.feature_level >= old_rules::ACCESS
     }
 
     /// Rejects a cursor that follows a lease, because it determines which lapses are still to be aged. Also rejects one
@@ -270,17 +270,16 @@ impl State {
         let lapse = record.lapsed().map(|lapsed| lapsed.lapse);
         let in_order = granted <= used && granted <= changed && used.max(changed) <= self.revision().get();
         let is_plain = record.grantor().is_none() && record.strict().is_none() && !is_timer(id);
-        let is_supported = (is_plain || self.feature_level >= FeatureLevel::SENDERS)
+        let is_supported = (is_plain || self.feature_level >= old_rules::SENDERS)
             && (record.strict().is_none() || lapse.is_none() && !is_timer(id));
         // The aging of a recent lapse would subtract instances from tallies that do not contain them.
         let is_never_recent =
             |lapse: Lapse| lapse.recent_until == LogTime::ZERO && !self.aging_cursor().is_recent(&lapse);
-        let may_be_unguarded =
-            self.feature_level >= FeatureLevel::UNGUARDED_LEASES && lapse.is_none_or(is_never_recent);
+        let may_be_unguarded = self.feature_level >= old_rules::UNGUARDED_LEASES && lapse.is_none_or(is_never_recent);
         let is_supported = is_supported && (!record.is_unguarded() || may_be_unguarded);
         let is_valid = in_order && is_supported && lapse.is_none_or(|lapse| lapse.revision == record.changed_at());
         let needs_shares = record.token().is_some() || record.is_abandoned() || record.secret_hash().is_some();
-        let has_level = !needs_shares || self.feature_level >= FeatureLevel::TOKEN_SHARES;
+        let has_level = !needs_shares || self.feature_level >= old_rules::TOKEN_SHARES;
         let inserted = is_valid && has_level && self.put_lease(record).is_ok();
         if let Some(lapse) = lapse.filter(|_| inserted) {
             self.leases.add_recent(&lapse, id, self.aging_cursor());

@@ -1,6 +1,6 @@
 //! Changes of the retained drains. Each change also updates the state hash.
 
-use quorate_model::{Availability, FeatureLevel, Holder, Instance, InstanceKey, LeaseId};
+use quorate_model::{Availability, Holder, Instance, InstanceKey, LeaseId, old_rules};
 
 use super::State;
 use crate::{
@@ -40,7 +40,7 @@ impl State {
 
     /// Returns false if there is nothing to retain, or the id has a drain already.
     pub(super) fn put_retained_drain(&mut self, drain: RetainedDrain) -> bool {
-        let is_valid = self.feature_level >= FeatureLevel::RETAINED_DRAINS
+        let is_valid = self.feature_level >= old_rules::RETAINED_DRAINS
             && drain.availability != Availability::Enabled
             && drain.holder.incarnation.is_some()
             && !self.retained_drains.contains(&drain.key);

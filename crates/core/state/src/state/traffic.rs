@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use quorate_model::{
-    FeatureLevel, GuardScope, Instance, InstanceId, OverrideKind, ServiceKey,
+    GuardScope, Instance, InstanceId, OverrideKind, ServiceKey, old_rules,
     traffic::{NodeHealth, Scale, Traffic},
 };
 
@@ -58,7 +58,7 @@ impl State {
 
     /// Ends an entry: adds an event for each instance whose node the `events` change, and updates the scales.
     pub(crate) fn settle_traffic(&mut self, events: &mut Vec<Event>) {
-        if self.feature_level < FeatureLevel::TRAFFIC {
+        if self.feature_level < old_rules::TRAFFIC {
             return;
         }
         let affects_nodes = events.iter().any(|event| match event {
@@ -79,14 +79,14 @@ impl State {
 
     /// Completes the traffic of the instances from a snapshot, which may precede their nodes.
     pub(crate) fn settle_restored_traffic(&mut self) {
-        if self.feature_level >= FeatureLevel::TRAFFIC {
+        if self.feature_level >= old_rules::TRAFFIC {
             self.settle_nodes(true, &mut Vec::new());
             let oversized = self.traffic.oversized.keys().map(|(key, _)| key.clone());
             self.settle_scales(oversized.collect());
         }
     }
 
-    /// Applies the rules of [`FeatureLevel::TRAFFIC`] to the instances that were stored below that level.
+    /// Applies the rules of feature level 4 to the instances that were stored below that level.
     pub(crate) fn derive_all_traffic(&mut self) -> Vec<Event> {
         let catalog = self.catalog.clone();
         let instances = catalog.services().flat_map(|service| service.instances());

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use quorate_model::{
-    Check, CheckOutput, CheckState, FeatureLevel, Health, Incarnation, Instance, LeaseId, Owner, Revision, Verdict,
+    Check, CheckOutput, CheckState, Health, Incarnation, Instance, LeaseId, Owner, Revision, Verdict, old_rules,
 };
 
 use super::State;
@@ -148,7 +148,7 @@ impl State {
 
     /// The state of a check by its last report.
     pub(crate) fn last_reported(&self, state: &CheckState) -> CheckState {
-        let is_judged = self.feature_level >= FeatureLevel::TOKEN_SHARES && state.health == Health::Critical;
+        let is_judged = self.feature_level >= old_rules::TOKEN_SHARES && state.health == Health::Critical;
         match OUTPUTS
             .iter()
             .find(|(_, output)| is_judged && *output == state.output.as_str())

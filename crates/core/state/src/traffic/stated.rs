@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, sync::LazyLock};
 
 use quorate_model::{
-    Endpoint, FeatureLevel, Health, Instance, InstanceId, Metadata, MetadataKey, NamespaceName, ServiceKey,
+    Endpoint, FeatureLevel, Health, Instance, InstanceId, Metadata, MetadataKey, NamespaceName, ServiceKey, old_rules,
     traffic::{CONSUL_KEY, ExactWeights, HEALTH_KEY, Impairment, NO_PORT, Scale, Traffic, WEIGHTS_KEY},
 };
 use serde::{Deserialize, de::IgnoredAny};
@@ -98,7 +98,7 @@ pub(super) fn traffic(instance: &Instance, level: FeatureLevel) -> Traffic {
             .unwrap_or(0),
         ..Traffic::default()
     };
-    if level < FeatureLevel::TRAFFIC {
+    if level < old_rules::TRAFFIC {
         if traffic.weights.is_some() || traffic.has_no_port {
             traffic.scale = Scale::Registered;
         }

@@ -3,6 +3,7 @@
 use quorate_model::{
     ClusterId, Epoch, FeatureLevel, Revision, Role, RoleCondition, RuleKind, Token, TokenHash, TokenId,
     limits::{ROLES_MAX, ROLES_PER_TOKEN_MAX, RULES_PER_ROLE_MAX, SNAPSHOT_CHUNK_LEN_MAX, TOKENS_MAX},
+    old_rules,
 };
 use quorate_state::{Command, ConsulCommand, Effect, Limit, Outcome, Rejection, State};
 
@@ -30,7 +31,7 @@ fn rejected(rejection: Rejection) -> Outcome {
 
 /// A node with the role `reader` and the token 1, which has it.
 fn node() -> Node {
-    let mut node = Node::at_level(FeatureLevel::ACCESS);
+    let mut node = Node::at_level(old_rules::ACCESS);
     assert_eq!(node.apply(&set_role("reader", &["read */*"])).0, CHANGED);
     assert_eq!(node.apply(&create_token(1, &["reader"], 0)).0, CHANGED);
     node
@@ -181,7 +182,7 @@ fn set_role_if(rules: &[&str], seen: Option<&[&str]>) -> Command {
 
 #[test]
 fn conditional_write_of_a_role_fails_after_a_concurrent_creation_edit_or_deletion() {
-    let mut node = Node::at_level(FeatureLevel::ROLE_CONDITIONS);
+    let mut node = Node::at_level(old_rules::ROLE_CONDITIONS);
     let failed = rejected(Rejection::ConditionFailed { index: 0 });
     let own = ["cluster-read"];
     assert_eq!(node.apply(&set_role_if(&[], None)).0, CHANGED);
@@ -204,7 +205,7 @@ fn conditional_write_of_a_role_fails_after_a_concurrent_creation_edit_or_deletio
 
 #[test]
 fn conditional_write_of_a_role_needs_level_4() {
-    let outcome = Node::at_level(FeatureLevel::KEYS).apply_unchanged(&set_role_if(&[], None));
+    let outcome = Node::at_level(old_rules::KEYS).apply_unchanged(&set_role_if(&[], None));
     let reason = "it needs feature level 4: run `quorate upgrade finish`".to_owned();
     assert_eq!(outcome, rejected(Rejection::Invalid { reason }));
 }
@@ -332,16 +333,14 @@ fn import(id: u64, role: &str, expires_at_ms: u64, replaces: bool) -> Command {
 
 #[test]
 fn import_is_rejected_below_its_level() {
-    let outcome = Node::at_level(FeatureLevel::KEYS)
-        .apply(&import(1, "admin", 0, false))
-        .0;
+    let outcome = Node::at_level(old_rules::KEYS).apply(&import(1, "admin", 0, false)).0;
     let reason = "it needs feature level 4: run `quorate upgrade finish`".to_owned();
     assert_eq!(outcome, rejected(Rejection::Invalid { reason }));
 }
 
 #[test]
 fn imported_secret_has_one_token_also_after_a_snapshot() {
-    let mut node = Node::at_level(FeatureLevel::IMPORTED_TOKENS);
+    let mut node = Node::at_level(old_rules::IMPORTED_TOKENS);
     node.apply(&set_role("reader", &["read */*"]));
     // Its hash is the next one in the index.
     node.apply(&create_token(10, &["admin"], 0));

@@ -1,6 +1,6 @@
 //! Authors, wall-clock times, and the descriptions of entries for an observer.
 
-use quorate_model::{ClusterId, Epoch, FeatureLevel, LeaseId, Revision, envelope::HEADER_LEN};
+use quorate_model::{ClusterId, Epoch, LeaseId, Revision, envelope::HEADER_LEN, old_rules};
 use quorate_state::{
     Authorization, Command, FanOut, Sender, State,
     applied_entry::{AppliedEntry, KeyChangeKind},
@@ -50,14 +50,14 @@ fn address_and_fan_out_have_fixed_bytes_that_limits_do_not_count() {
 
 #[test]
 fn wall_time_steps_back_only_if_it_is_clearly_ahead() {
-    let mut state = Node::at_level(FeatureLevel::TIMELINE).state;
+    let mut state = Node::at_level(old_rules::TIMELINE).state;
     let steps = [9_000, 0, 4_000, 3_999].map(|ms| state.move_wall_time(ms));
     assert_eq!((steps, state.wall_ms()), ([None, None, None, Some(9_000)], Some(3_999)));
 }
 
 #[test]
 fn wall_time_ignores_skew_across_snapshots_and_ends_with_a_restore() {
-    let mut state = Node::at_level(FeatureLevel::TIMELINE).state;
+    let mut state = Node::at_level(old_rules::TIMELINE).state;
     assert_eq!(state.wall_ms(), None);
     state.move_wall_time(2_000);
     let mut loaded = snapshot_round_trip(&state);
@@ -71,7 +71,7 @@ fn wall_time_ignores_skew_across_snapshots_and_ends_with_a_restore() {
 
 #[test]
 fn entry_names_a_token_that_revokes_itself() {
-    let state = &mut Node::at_level(FeatureLevel::TIMELINE).state;
+    let state = &mut Node::at_level(old_rules::TIMELINE).state;
     observe(state, None, &samples::create_token(7, &["admin"], 0));
     let entry = observe(state, Some(bearer(7)), &samples::revoke_token(7));
     assert_eq!(
@@ -83,7 +83,7 @@ fn entry_names_a_token_that_revokes_itself() {
 
 #[test]
 fn entry_has_the_override_that_disables_an_instance() {
-    let state = &mut Node::at_level(FeatureLevel::TIMELINE).state;
+    let state = &mut Node::at_level(old_rules::TIMELINE).state;
     let set = observe(state, None, &samples::set_override(samples::disable_target("a"), 0));
     let current = set.overrides[0].after.clone().expect("it is set");
     let registered = observe(state, None, &samples::register_with_ttl("a", 10_000));
@@ -92,7 +92,7 @@ fn entry_has_the_override_that_disables_an_instance() {
 
 #[test]
 fn entry_tells_a_lapsed_lock_from_other_changes_of_a_key() {
-    let state = &mut Node::at_level(FeatureLevel::TIMELINE).state;
+    let state = &mut Node::at_level(old_rules::TIMELINE).state;
     let id = observe(state, None, &grant_strict(1, 0)).revision.get();
     let commands = [
         write(put("a", "1")),

@@ -1,6 +1,6 @@
 //! Estimates of the time to apply a command follow the objects that the command examines.
 
-use quorate_model::{Check, CheckOutput, Checks, FeatureLevel, Probe, Verdict, VersionEffect};
+use quorate_model::{Check, CheckOutput, Checks, Probe, Verdict, VersionEffect, old_rules};
 use quorate_state::{Command, Mutation};
 
 use crate::{
@@ -22,7 +22,7 @@ fn writes(node: &Node, command: &Command) -> f64 {
 
 #[test]
 fn size_of_a_service_counts_only_for_commands_that_examine_the_service() {
-    let mut large = Node::at_level(FeatureLevel::TRAFFIC);
+    let mut large = Node::at_level(old_rules::TRAFFIC);
     for id in 0..2_000 {
         large.apply(&register(&id.to_string(), spec(parts(80))));
     }
@@ -55,7 +55,7 @@ fn size_of_a_service_counts_only_for_commands_that_examine_the_service() {
 
 #[test]
 fn checks_of_stored_instances_count_for_short_items() {
-    let (mut node, mut parts) = (Node::at_level(FeatureLevel::TRAFFIC), parts(80));
+    let (mut node, mut parts) = (Node::at_level(old_rules::TRAFFIC), parts(80));
     let checks = (0..8).map(|number| Check::new(format!("c{number}").parse().unwrap(), Probe::Reported));
     parts.checks = Checks::try_from(checks.collect::<Vec<_>>()).unwrap();
     node.apply(&register("a", spec(parts)));
@@ -64,7 +64,7 @@ fn checks_of_stored_instances_count_for_short_items() {
 
 #[test]
 fn lease_and_node_count_with_their_instances() {
-    let mut node = Node::at_level(FeatureLevel::TRAFFIC);
+    let mut node = Node::at_level(old_rules::TRAFFIC);
     node.apply(&grant("owner", 1));
     let lease = node.state.revision().get();
     for id in 0..200 {
@@ -100,7 +100,7 @@ fn lease_and_node_count_with_their_instances() {
 
 #[test]
 fn large_weights_count_with_their_service_even_if_all_instances_have_them() {
-    let mut node = Node::at_level(FeatureLevel::TRAFFIC);
+    let mut node = Node::at_level(old_rules::TRAFFIC);
     for id in 0..1_000 {
         node.apply(&register_in_consul(&format!("a:{id}"), 10_000));
     }
@@ -113,7 +113,7 @@ fn large_weights_count_with_their_service_even_if_all_instances_have_them() {
 
 #[test]
 fn failure_of_a_node_counts_all_instances_until_any_node_has_a_record() {
-    let mut node = Node::at_level(FeatureLevel::TRAFFIC);
+    let mut node = Node::at_level(old_rules::TRAFFIC);
     for id in 0..2_000 {
         node.apply(&register_in_consul(&format!("a:{id}"), 1));
     }
@@ -126,7 +126,7 @@ fn failure_of_a_node_counts_all_instances_until_any_node_has_a_record() {
 
 #[test]
 fn change_of_a_whole_service_counts_instances_that_may_be_in_flight() {
-    let node = Node::at_level(FeatureLevel::TRAFFIC);
+    let node = Node::at_level(old_rules::TRAFFIC);
     for command in [
         set_version("1", VersionEffect::Disable, 0, true),
         raise_guard(web_scope(), 1_000),
@@ -137,7 +137,7 @@ fn change_of_a_whole_service_counts_instances_that_may_be_in_flight() {
 
 #[test]
 fn standby_copies_count_only_near_a_failover() {
-    let mut node = Node::at_level(FeatureLevel::TRAFFIC);
+    let mut node = Node::at_level(old_rules::TRAFFIC);
     node.apply(&copies::write("east", true, &[("east.1", 80)]));
     for (ids, is_near) in [(0..200, true), (200..400, false)] {
         for id in ids {
@@ -149,7 +149,7 @@ fn standby_copies_count_only_near_a_failover() {
 
 #[test]
 fn instance_counts_with_the_sessions_that_depend_on_it() {
-    let mut node = Node::at_level(FeatureLevel::TRAFFIC);
+    let mut node = Node::at_level(old_rules::TRAFFIC);
     node.apply(&consul::register_checked());
     let alone = writes(&node, &consul::register_checked());
     for nonce in 1..200 {
@@ -160,7 +160,7 @@ fn instance_counts_with_the_sessions_that_depend_on_it() {
 
 #[test]
 fn prefix_counts_with_its_keys() {
-    let mut node = Node::at_level(FeatureLevel::TRAFFIC);
+    let mut node = Node::at_level(old_rules::TRAFFIC);
     for number in 0..500 {
         node.apply(&keys::write(keys::put(&format!("full/{number}"), "1")));
     }

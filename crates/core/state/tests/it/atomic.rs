@@ -3,8 +3,8 @@
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use quorate_model::{
-    Check, CheckOptions, CheckOutput, Checks, FeatureLevel, Health, LeaseId, Precondition, Probe, RemoveAfter,
-    Revision, SpecParts, Verdict,
+    Check, CheckOptions, CheckOutput, Checks, Health, LeaseId, Precondition, Probe, RemoveAfter, Revision, SpecParts,
+    Verdict, old_rules,
 };
 use quorate_state::{
     AtomicBatch, Command, Condition, InstanceSet, LeaseGrant, Mutation, Operation, Outcome, Rejection,
@@ -17,7 +17,7 @@ use crate::samples::{
 };
 
 fn node() -> Node {
-    Node::at_level(FeatureLevel::ATOMIC)
+    Node::at_level(old_rules::ATOMIC)
 }
 
 fn plain(id: &str) -> Command {
@@ -178,7 +178,7 @@ fn lease_is_granted_revived_and_released_with_its_instance() {
 
 #[test]
 fn batches_and_options_are_rejected_below_their_level() {
-    let mut node = Node::at_level(FeatureLevel::ACCESS);
+    let mut node = Node::at_level(old_rules::ACCESS);
     for command in [
         Command::Atomic(Box::new(batch(vec![], vec![plain("a")]))),
         with_deadlines("a"),

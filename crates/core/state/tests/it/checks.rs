@@ -3,9 +3,9 @@
 mod failed_probes;
 
 use quorate_model::{
-    Check, CheckOptions, CheckOutput, Checks, Endpoint, Endpoints, FeatureLevel, Generation, Health, HttpProbe,
-    HttpProbeParts, Include, Instance, InstancePatch, LogIndex, MemberId, Probe, ProbeHeaders, Revision, SpecParts,
-    StatusRange, Tls, Vantage, Verdict,
+    Check, CheckOptions, CheckOutput, Checks, Endpoint, Endpoints, Generation, Health, HttpProbe, HttpProbeParts,
+    Include, Instance, InstancePatch, LogIndex, MemberId, Probe, ProbeHeaders, Revision, SpecParts, StatusRange, Tls,
+    Vantage, Verdict, old_rules,
 };
 use quorate_state::{CheckReport, Command, Effect, Event, Mutation, MutationOutcome, Outcome, Rejection};
 
@@ -309,9 +309,9 @@ fn client_reports_results_of_reported_checks_only() {
 #[test]
 fn repeated_result_replaces_only_the_output_of_a_failure_from_level_4_on() {
     for (level, verdict, expected) in [
-        (FeatureLevel::FAILURE_OUTPUTS, Verdict::Critical, "second"),
-        (FeatureLevel::FAILURE_OUTPUTS, Verdict::Passing, "first"),
-        (FeatureLevel::ATOMIC, Verdict::Critical, "first"),
+        (old_rules::FAILURE_OUTPUTS, Verdict::Critical, "second"),
+        (old_rules::FAILURE_OUTPUTS, Verdict::Passing, "first"),
+        (old_rules::ATOMIC, Verdict::Critical, "first"),
     ] {
         let mut node = Node::at_level(level);
         node.apply(&register("a", spec(checked(vec![reported_check()]))));

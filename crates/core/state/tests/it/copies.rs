@@ -4,7 +4,7 @@ mod claims;
 
 use proptest::prelude::*;
 use quorate_model::{
-    Availability, CopyChange, FeatureLevel, Filter, InstancePatch, Liveness, LogTime, Origin, RuleKind, limits,
+    Availability, CopyChange, Filter, InstancePatch, Liveness, LogTime, Origin, RuleKind, limits, old_rules,
 };
 use quorate_state::{Command, CopyWrite, EntryPosition, Outcome, Rejection, State};
 
@@ -71,7 +71,7 @@ fn is_invalid(outcome: &Outcome) -> bool {
 
 #[test]
 fn service_is_served_by_live_local_then_live_standby_then_suspect_instances() {
-    let mut node = Node::at_level(FeatureLevel::MIRRORS);
+    let mut node = Node::at_level(old_rules::MIRRORS);
     node.apply(&register_with_ttl("a", 10_000));
     node.apply(&write("east", true, &[("east.a", 80)]));
     node.apply(&write("west", true, &[("west.a", 80)]));
@@ -95,7 +95,7 @@ fn service_is_served_by_live_local_then_live_standby_then_suspect_instances() {
 
 #[test]
 fn lapsed_copies_are_suspect_raise_no_guard_and_expire_after_a_day() {
-    let mut node = Node::at_level(FeatureLevel::MIRRORS);
+    let mut node = Node::at_level(old_rules::MIRRORS);
     let ids: Vec<String> = (0..300).map(|number| format!("east.{number}")).collect();
     for chunk in ids.chunks(200) {
         let copies: Vec<_> = chunk.iter().map(|id| (id.as_str(), 80)).collect();
@@ -121,7 +121,7 @@ fn lapsed_copies_are_suspect_raise_no_guard_and_expire_after_a_day() {
 
 #[test]
 fn only_its_origin_changes_a_copy_and_an_origin_changes_nothing_else() {
-    let mut node = Node::at_level(FeatureLevel::MIRRORS);
+    let mut node = Node::at_level(old_rules::MIRRORS);
     node.apply(&write("east", false, &[("east.a", 80)]));
     node.apply(&register("east.local", spec(parts(80))));
     for command in [
@@ -152,11 +152,9 @@ fn only_its_origin_changes_a_copy_and_an_origin_changes_nothing_else() {
 #[test]
 fn copies_need_their_feature_level_and_a_limited_number_of_origins() {
     for command in commands() {
-        assert!(is_invalid(
-            &Node::at_level(FeatureLevel::ACCESS).apply_unchanged(&command)
-        ));
+        assert!(is_invalid(&Node::at_level(old_rules::ACCESS).apply_unchanged(&command)));
     }
-    let mut node = Node::at_level(FeatureLevel::MIRRORS);
+    let mut node = Node::at_level(old_rules::MIRRORS);
     let of = |number: usize| write(&format!("o{number}"), false, &[(&format!("o{number}.a"), 80)]);
     for number in 0..limits::ORIGINS_MAX {
         node.apply(&of(number));
@@ -188,7 +186,7 @@ fn step(state: &State, (kind, origin, instance): (u8, usize, u8)) -> Command {
 proptest! {
     #[test]
     fn watchers_and_snapshots_follow_every_failover(steps in prop::collection::vec((0..13_u8, 0..3_usize, 0..2_u8), 100)) {
-        let mut state = Node::at_level(FeatureLevel::MIRRORS).state;
+        let mut state = Node::at_level(old_rules::MIRRORS).state;
         let mut watched = all_instances(&state);
         for (index, kind) in (2..).zip(steps) {
             let at = EntryPosition { time: LogTime::from_ms(index), ..position(index) };
@@ -212,7 +210,7 @@ proptest! {
 
 /// A suspect standby copy, and a role with a rule for mirrors.
 pub(crate) fn populated() -> Node {
-    let mut node = Node::at_level(FeatureLevel::MIRRORS);
+    let mut node = Node::at_level(old_rules::MIRRORS);
     for command in commands() {
         node.apply(&command);
     }

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use quorate_model::{FeatureLevel, Verdict, VersionEffect};
+use quorate_model::{Verdict, VersionEffect, old_rules};
 use quorate_state::{Authorization, Command, FanOut, Outcome, Rejection};
 
 use crate::{
@@ -17,7 +17,7 @@ use crate::{
 
 /// The service `web` with 100 instances, of which 10 are on the node `a`.
 fn with_service() -> Node {
-    let mut node = Node::at_level(FeatureLevel::TRAFFIC);
+    let mut node = Node::at_level(old_rules::TRAFFIC);
     for id in 0..10 {
         node.apply(&register_in_consul(&format!("a:{id}"), 1));
     }
@@ -82,7 +82,7 @@ fn node_counts_its_instances_and_their_services() {
 
 #[test]
 fn large_weights_count_only_if_the_command_can_take_the_last_of_them_out() {
-    let mut node = Node::at_level(FeatureLevel::TRAFFIC);
+    let mut node = Node::at_level(old_rules::TRAFFIC);
     for id in 0..100 {
         node.apply(&register_in_consul(&format!("a:{id}"), 1_000));
     }
@@ -100,7 +100,7 @@ fn large_weights_count_only_if_the_command_can_take_the_last_of_them_out() {
 
 #[test]
 fn standby_copies_count_only_near_a_failover() {
-    let mut node = Node::at_level(FeatureLevel::TRAFFIC);
+    let mut node = Node::at_level(old_rules::TRAFFIC);
     node.apply(&grant("owner", 1));
     let lease = node.state.revision().get();
     node.apply(&register_with_lease("leased", lease));
@@ -123,7 +123,7 @@ fn standby_copies_count_only_near_a_failover() {
 
 #[test]
 fn node_counts_a_failover_only_for_instances_that_depend_on_the_node() {
-    let mut node = Node::at_level(FeatureLevel::TRAFFIC);
+    let mut node = Node::at_level(old_rules::TRAFFIC);
     node.apply(&copies::write("east", true, &[("east.1", 80)]));
     node.apply(&register_in_consul("a:0", 1));
     for verdict in [Verdict::Passing, Verdict::Critical] {
@@ -135,15 +135,6 @@ fn node_counts_a_failover_only_for_instances_that_depend_on_the_node() {
         node.apply(&drain("a:0", 500));
         assert_eq!(fan_out(&node, &set_node("a", Verdict::Warning)), 6, "{verdict:?}");
     }
-}
-
-#[test]
-fn assumed_failover_counts_only_services_with_standby_copies() {
-    let (mut node, command) = (with_service(), register("new", spec(parts(80))));
-    assert_eq!(node.state.fan_out_near_failovers(&command), Some(FanOut(0)));
-    node.apply(&copies::write("east", true, &[("east.1", 80)]));
-    assert_eq!(fan_out(&node, &command), 0);
-    assert_eq!(node.state.fan_out_near_failovers(&command), Some(FanOut(101 + 6)));
 }
 
 #[test]
@@ -163,7 +154,7 @@ fn return_from_the_coarsest_scale_counts_for_each_step_to_that_scale() {
 
 #[test]
 fn overrides_count_only_if_they_bring_a_failover_near() {
-    let mut node = Node::at_level(FeatureLevel::TRAFFIC);
+    let mut node = Node::at_level(old_rules::TRAFFIC);
     for id in 0..100 {
         node.apply(&register_in_consul(&format!("a:{id}"), 1));
     }

@@ -2,7 +2,7 @@
 
 use quorate_model::{
     Check, ClusterId, Endpoint, Endpoints, Epoch, FeatureLevel, GrpcProbe, InstancePatch, InstanceSpec, Leadership,
-    Probe, SpecParts, Term, Tls, envelope::DecodeError,
+    Probe, SpecParts, Term, Tls, envelope::DecodeError, old_rules,
 };
 use quorate_state::{
     Command, CommandError, Effect, Outcome, Rejection, State,
@@ -153,7 +153,7 @@ fn access_commands_are_rejected_until_the_raise() {
         );
     }
     assert_eq!(node.state.access().authorization(), None);
-    node.apply(&raise(LEADERSHIP, FeatureLevel::ACCESS.get()));
+    node.apply(&raise(LEADERSHIP, old_rules::ACCESS.get()));
     for command in &commands {
         let outcome = node.apply(command).0;
         assert!(!matches!(outcome, Outcome::Rejected(_)), "{outcome:?}");

@@ -13,7 +13,7 @@ use quorate_model::{
     Availability, Check, CheckOutput, Checks, Epoch, FeatureLevel, Generation, GrpcProbe, GuardScope, GuardShare,
     HttpMethod, HttpProbe, HttpProbeParts, InstancePatch, LeaseId, LeaseTtl, Lifetime, Locality, LogIndex, MemberId,
     Metadata, Pace, PaceParts, Patch, Probe, RemoveAfter, Revision, Sequence, ServiceSettings, SettingsPatch,
-    SpecParts, StatusRange, Tags, Term, Tls, Token, Vantage, Verdict, Weight,
+    SpecParts, StatusRange, Tags, Term, Tls, Token, Vantage, Verdict, Weight, old_rules,
 };
 use quorate_state::{
     Authorization, CheckReport, Command, Effect, Limit, Mutation, MutationOutcome, Outcome, RegistrationChange,
@@ -109,7 +109,7 @@ fn commands_of_access() -> Vec<Command> {
     vec![
         Command::RaiseFeatureLevel {
             by: LEADERSHIP,
-            level: FeatureLevel::ACCESS,
+            level: old_rules::ACCESS,
         },
         set_enforcement(true),
         set_enforcement(false),
@@ -436,7 +436,7 @@ fn snapshot_at_level_1() -> Vec<bytes::Bytes> {
 
 /// Objects that were added with feature level 2.
 fn snapshot_of_access() -> Vec<bytes::Bytes> {
-    let mut node = Node::at_level(FeatureLevel::ACCESS);
+    let mut node = Node::at_level(old_rules::ACCESS);
     for command in [
         set_role("none", &[]),
         set_role("all", &ALL_RULES),
@@ -453,7 +453,7 @@ fn snapshot_of_access() -> Vec<bytes::Bytes> {
 
 /// Objects that were added with feature level 3.
 fn snapshot_of_grantors() -> Vec<bytes::Bytes> {
-    let mut node = Node::at_level(FeatureLevel::SENDERS);
+    let mut node = Node::at_level(old_rules::SENDERS);
     node.apply(&set_role(
         "db",
         &["register shop/db*", "register default/web", "read */*"],

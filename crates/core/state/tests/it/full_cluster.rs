@@ -4,7 +4,7 @@
 
 use std::ops::Range;
 
-use quorate_model::{FeatureLevel, InstanceKey, LeaseId, Lifetime};
+use quorate_model::{InstanceKey, LeaseId, Lifetime, old_rules};
 use quorate_state::{Command, Mutation, Outcome, QuotaLimits, Takeover};
 
 use crate::{
@@ -51,7 +51,7 @@ fn keys(team: &str, ids: Range<u64>) -> Command {
 
 /// Fills the cluster from two teams, whose quotas add up to its limit.
 fn fill_quotas(limit: u64, words: &str, add: fn(&str, Range<u64>) -> Command) {
-    let mut node = Node::at_level(FeatureLevel::QUOTAS);
+    let mut node = Node::at_level(old_rules::QUOTAS);
     for (team, quota) in [("a", limit - BATCH_LEN), ("b", BATCH_LEN)] {
         let limits = QuotaLimits {
             instances: Some(quota),
@@ -84,7 +84,7 @@ fn quotas_divide_half_a_million_keys() {
 }
 
 fn with_two_tokens() -> Node {
-    let mut node = Node::at_level(FeatureLevel::TOKEN_SHARES);
+    let mut node = Node::at_level(old_rules::TOKEN_SHARES);
     for (id, role, rule) in [(1, "a", "register default/a"), (2, "b", "register default/b")] {
         node.apply(&set_role(role, &[rule]));
         node.apply(&create_token(id, &[role], 0));

@@ -4,8 +4,8 @@ mod minimum;
 mod versions;
 
 use quorate_model::{
-    AnyOverrideTarget, Availability, ClusterId, DrainTime, Epoch, ExpiresAfter, FeatureLevel, Lifetime, OverrideSpec,
-    ServiceKey, SettingsPatch, VersionEffect, VersionTarget, Weight,
+    AnyOverrideTarget, Availability, ClusterId, DrainTime, Epoch, ExpiresAfter, Lifetime, OverrideSpec, ServiceKey,
+    SettingsPatch, VersionEffect, VersionTarget, Weight, old_rules,
 };
 use quorate_state::{Command, Exemption, Mutation, Outcome, Rejection, Shortfall, Takeover};
 
@@ -95,7 +95,7 @@ fn register_in(name: &str, id: &str, version: &str, zone: &str) -> Command {
 
 /// A node with `a` and `b` of version 1 in zone `x`, `c` of version 2 in zone `y`, and this minimum for `web`.
 fn three_instances(minimum: u32) -> Node {
-    let mut node = Node::at_level(FeatureLevel::GOVERNANCE);
+    let mut node = Node::at_level(old_rules::GOVERNANCE);
     for (id, version, zone) in [("a", "1", "x"), ("b", "1", "x"), ("c", "2", "y")] {
         accept(&mut node, &register_in("web", id, version, zone));
     }
@@ -151,7 +151,7 @@ pub(crate) fn populated() -> Node {
 
 #[test]
 fn commands_are_rejected_below_their_feature_level() {
-    let mut node = Node::at_level(FeatureLevel::ACCESS);
+    let mut node = Node::at_level(old_rules::ACCESS);
     node.apply(&register_in("web", "a", "1", "x"));
     for command in commands() {
         let outcome = node.apply_unchanged(&command);

@@ -1,6 +1,6 @@
 //! The record of the caller that granted a lease, and the use of leases by the senders of commands.
 
-use quorate_model::{FeatureLevel, LeaseId, limits::PATTERNS_PER_LEASE_MAX};
+use quorate_model::{FeatureLevel, LeaseId, limits::PATTERNS_PER_LEASE_MAX, old_rules};
 use quorate_state::{Command, Outcome, Rejection, Sender};
 
 use crate::samples::{
@@ -64,7 +64,7 @@ fn accepted(node: &Node, token: u64, lease: u64) -> [bool; 5] {
 
 #[test]
 fn empty_lease_is_only_for_senders_that_overlap_its_grantor() {
-    let mut node = enforced(FeatureLevel::SENDERS);
+    let mut node = enforced(old_rules::SENDERS);
     let lease = granted(&mut node, bearer(WEB));
     assert_eq!(accepted(&node, WEB, lease), [true; 5]);
     assert_eq!(accepted(&node, DEFAULT_NAMESPACE, lease), [true; 5]);
@@ -77,7 +77,7 @@ fn empty_lease_is_only_for_senders_that_overlap_its_grantor() {
 
 #[test]
 fn instances_decide_who_may_use_a_lease_that_has_some() {
-    let mut node = enforced(FeatureLevel::SENDERS);
+    let mut node = enforced(old_rules::SENDERS);
     let lease = granted(&mut node, Sender::Administrator);
     assert_eq!(accepted(&node, ADS, lease), [true; 5]);
     node.apply_from(bearer(WEB), &register_with_lease("a", lease));
@@ -87,7 +87,7 @@ fn instances_decide_who_may_use_a_lease_that_has_some() {
 
 #[test]
 fn revocation_of_a_lease_that_is_created_after_the_check_is_rejected() {
-    let mut node = enforced(FeatureLevel::SENDERS);
+    let mut node = enforced(old_rules::SENDERS);
     let guessed = revoke(node.state.revision().get() + 1);
     node.apply_from(bearer(WEB), &register_with_ttl("a", 10_000));
     assert_eq!(node.apply_from(bearer(ADS), &guessed), REFUSED);
@@ -96,7 +96,7 @@ fn revocation_of_a_lease_that_is_created_after_the_check_is_rejected() {
 
 #[test]
 fn grantor_is_recorded_while_access_is_open_and_counts_once_it_is_enforced() {
-    let mut node = open(FeatureLevel::SENDERS);
+    let mut node = open(old_rules::SENDERS);
     let lease = granted(&mut node, bearer(WEB));
     assert_eq!(accepted(&node, ADS, lease), [true; 5]);
     node.apply(&set_enforcement(true));
@@ -105,7 +105,7 @@ fn grantor_is_recorded_while_access_is_open_and_counts_once_it_is_enforced() {
 
 #[test]
 fn lease_from_an_earlier_level_has_no_grantor() {
-    let (mut node, mut without_sender) = (enforced(FeatureLevel::ACCESS), enforced(FeatureLevel::ACCESS));
+    let (mut node, mut without_sender) = (enforced(old_rules::ACCESS), enforced(old_rules::ACCESS));
     let lease = granted(&mut node, bearer(WEB));
     without_sender.apply(&grant("pod", 1));
     assert_eq!(node.state, without_sender.state);
@@ -113,7 +113,7 @@ fn lease_from_an_earlier_level_has_no_grantor() {
     let outdated = authorize(&node.state, &grant("other", 1));
     node.apply(&Command::RaiseFeatureLevel {
         by: LEADERSHIP,
-        level: FeatureLevel::SENDERS,
+        level: old_rules::SENDERS,
     });
     assert_eq!(accepted(&node, ADS, lease), [true; 5]);
     // A member that has not applied the new level yet names no sender, and has to authorize the command again.
@@ -123,7 +123,7 @@ fn lease_from_an_earlier_level_has_no_grantor() {
 
 #[test]
 fn record_of_a_grantor_with_many_patterns_is_limited() {
-    let mut node = enforced(FeatureLevel::SENDERS);
+    let mut node = enforced(old_rules::SENDERS);
     let rules: Vec<String> = (0..50).map(|number| format!("register default/web-{number}")).collect();
     node.apply(&set_role("web", &rules.iter().map(String::as_str).collect::<Vec<_>>()));
     let lease = granted(&mut node, bearer(WEB));

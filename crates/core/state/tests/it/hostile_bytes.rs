@@ -4,6 +4,7 @@ use proptest::{collection, prelude::*};
 use quorate_model::{
     FeatureLevel, LeaseId, LogIndex,
     envelope::{self, HEADER_LEN, Kind},
+    old_rules,
 };
 use quorate_state::{
     Command, CommandError, Outcome, Rejection, State,
@@ -261,7 +262,7 @@ fn snapshot_with_inconsistent_objects_is_rejected() {
 
 #[test]
 fn snapshot_with_inconsistent_access_is_rejected() {
-    let mut node = Node::at_level(FeatureLevel::ACCESS);
+    let mut node = Node::at_level(old_rules::ACCESS);
     node.apply(&set_role("admio", &["read */*"]));
     node.apply(&create_token(1, &["admio"], 0));
     node.apply(&set_enforcement(true));
@@ -287,7 +288,7 @@ fn snapshot_with_inconsistent_access_is_rejected() {
 
 #[test]
 fn snapshot_with_an_unguarded_lease_below_its_level_or_with_a_recent_lapse_is_rejected() {
-    let mut node = Node::at_level(FeatureLevel::UNGUARDED_LEASES);
+    let mut node = Node::at_level(old_rules::UNGUARDED_LEASES);
     node.apply(&crate::samples::grant_unguarded("pod"));
     node.apply_stamped(100, &lapse(&[(2, 2)]));
     assert_eq!(decoded(&with_objects(&node.state, |_| {})), Ok(node.state.clone()));
@@ -305,7 +306,7 @@ fn snapshot_with_an_unguarded_lease_below_its_level_or_with_a_recent_lapse_is_re
 
 #[test]
 fn snapshot_with_inconsistent_keys_is_rejected() {
-    let mut node = Node::at_level(FeatureLevel::KEYS);
+    let mut node = Node::at_level(old_rules::KEYS);
     node.apply(&keys::grant_strict(1, 77));
     node.apply(&keys::write(keys::acquire("x", LeaseId::new(2))));
     node.apply(&keys::write(keys::put("y", "1")));

@@ -20,6 +20,7 @@ use std::sync::Arc;
 use quorate_model::{
     FeatureLevel, LeaseId, LogTime, NamespaceName, RemoveAfter, Revision, RuleKind,
     keys::{HistoryDepth, Key, KeyEntry, KeyName, KeyPrefix, KeyVersion, LockDelay, Transaction, Value},
+    old_rules,
 };
 use quorate_state::{
     Command, EntryPosition, KeyWrite, LeaseGrant, MutationOutcome, Outcome, Rejection, State, TransactionOutcome,
@@ -151,7 +152,7 @@ struct Store {
 impl Store {
     fn new() -> Self {
         Self {
-            state: Node::at_level(FeatureLevel::KEYS).state,
+            state: Node::at_level(old_rules::KEYS).state,
             now_ms: 0,
             changes: Vec::new(),
         }

@@ -3,6 +3,7 @@
 use quorate_model::{
     FeatureLevel, InstancePatch, Lifetime, Metadata, SpecParts, Tags,
     limits::{INSTANCES_PER_SERVICE_MAX, LARGE_INSTANCE_LEN_MAX},
+    old_rules,
 };
 use quorate_state::{Limit, MutationOutcome, Outcome, RegistrationChange, Rejection};
 
@@ -101,9 +102,9 @@ fn largest_instance_needs_level_4_survives_a_snapshot_and_cannot_grow() {
         tags: Some(largest.tags().clone()),
         ..InstancePatch::default()
     };
-    let mut node = Node::at_level(FeatureLevel::LARGE_INSTANCES);
+    let mut node = Node::at_level(old_rules::LARGE_INSTANCES);
     for command in [register("a", largest.clone()), update("a", None, patch.clone())] {
-        assert_eq!(command.properties().level, FeatureLevel::LARGE_INSTANCES);
+        assert_eq!(command.properties().level, old_rules::LARGE_INSTANCES);
         assert!(matches!(node.apply(&command).0, Outcome::Mutated(_)));
     }
     let restored = snapshot_round_trip(&node.state);

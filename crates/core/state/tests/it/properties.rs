@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use proptest::{collection, prelude::*};
 use quorate_model::{
-    AnyOverrideTarget, FeatureLevel, Filter, GuardScope, Instance, InstanceKey, LeaseId, LogIndex, LogTime,
-    NamespaceName, Override, Revision, ServiceName,
+    AnyOverrideTarget, Filter, GuardScope, Instance, InstanceKey, LeaseId, LogIndex, LogTime, NamespaceName, Override,
+    Revision, ServiceName, old_rules,
 };
 use quorate_state::{
     Command, EntryPosition, Event, Guard, LeaseRecord, Mutation, MutationOutcome, Outcome, RaisedGuard,
@@ -123,7 +123,7 @@ proptest! {
         let (_, _, log) = run(&steps);
         let (mut state, mut expected) = (State::new(), State::new());
         for (at, command) in log {
-            let sender = (state.feature_level() >= FeatureLevel::SENDERS).then_some(sender);
+            let sender = (state.feature_level() >= old_rules::SENDERS).then_some(sender);
             let bytes = authorize_from(&state, &command, sender);
             expected.apply_from(at, &command, sender);
             prop_assert_eq!(Command::decode(&bytes), Ok(command));

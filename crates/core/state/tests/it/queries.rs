@@ -3,7 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use quorate_model::{
-    AnyRule, FeatureLevel, Revision,
+    AnyRule, Revision, old_rules,
     prepared_query::{QUERIES_MAX, QueryDefinition, QueryId, QueryName},
 };
 use quorate_state::{Command, ConsulCommand, Counted, Effect, Outcome, QueryWrite, Rejection};
@@ -33,7 +33,7 @@ fn send(node: &mut Node, token: u64, write: QueryWrite) -> Outcome {
 
 #[test]
 fn name_finds_its_query_or_else_the_longest_template() {
-    let mut node = Node::at_level(FeatureLevel::QUERIES);
+    let mut node = Node::at_level(old_rules::QUERIES);
     for (id, name) in (1..).zip(["*", "geo*", "geo-db*", "Geo-DB-main"]) {
         assert_eq!(node.apply(&command(write(id, None, Some(name)))).0, CHANGED);
     }
@@ -48,7 +48,7 @@ fn name_finds_its_query_or_else_the_longest_template() {
 
 #[test]
 fn write_needs_a_free_name_and_the_query_that_was_judged() {
-    let mut node = Node::at_level(FeatureLevel::QUERIES);
+    let mut node = Node::at_level(old_rules::QUERIES);
     assert_eq!(send(&mut node, 1, write(1, None, Some("a"))), CHANGED);
     let failed = Outcome::Rejected(Rejection::ConditionFailed { index: 0 });
     let outdated = QueryWrite {
@@ -73,7 +73,7 @@ fn write_needs_a_free_name_and_the_query_that_was_judged() {
 
 #[test]
 fn write_is_rejected_below_level_4() {
-    let outcome = send(&mut Node::at_level(FeatureLevel::KEYS), 1, write(1, None, Some("a")));
+    let outcome = send(&mut Node::at_level(old_rules::KEYS), 1, write(1, None, Some("a")));
     let reason = "it needs feature level 4: run `quorate upgrade finish`".to_owned();
     assert_eq!(outcome, Outcome::Rejected(Rejection::Invalid { reason }));
 }
@@ -100,7 +100,7 @@ fn rule_must_cover_both_names_and_the_service() {
 
 #[test]
 fn queries_of_one_token_leave_a_reserve() {
-    let (mut node, own) = (Node::at_level(FeatureLevel::QUERIES), QUERIES_MAX as u64);
+    let (mut node, own) = (Node::at_level(old_rules::QUERIES), QUERIES_MAX as u64);
     let create = |id: u64| write(id, None, Some(&format!("q{id}")));
     for id in 0..own {
         assert_eq!(send(&mut node, 1, create(id)), CHANGED);

@@ -6,6 +6,7 @@ use proptest::{prelude::*, test_runner::RngSeed};
 use quorate_model::{
     Availability, CopyChange, FeatureLevel, InstancePatch, LeaseId, Metadata, Origin,
     keys::{ConsulSessionId, KeyPattern, KeyScope, Transaction},
+    old_rules,
 };
 use quorate_state::{
     Command, CopyWrite, KeyVerb, Mutation, Outcome, PatternIndex, QUOTAS_MAX, QuotaLimits, QuotaRejection, Rejection,
@@ -89,7 +90,7 @@ fn session(node: &mut Node) -> ConsulSessionId {
 
 #[test]
 fn quota_needs_level_4() {
-    let mut node = Node::at_level(FeatureLevel::KEYS);
+    let mut node = Node::at_level(old_rules::KEYS);
     refuse(&mut node, &quota("*/*", [Some(1); 3]), "feature level 4");
 }
 
@@ -111,7 +112,7 @@ fn lapsed_instance_of_the_quota_gives_way_to_a_new_one() {
 
 #[test]
 fn each_write_of_a_new_instance_is_refused_at_the_quota() {
-    let mut node = Node::at_level(FeatureLevel::QUOTAS);
+    let mut node = Node::at_level(old_rules::QUOTAS);
     accept(&mut node, &plain("a"));
     accept(&mut node, &quota("default/web", [Some(9), None, None]));
     accept(&mut node, &quota("def*/w*", [Some(2), None, None]));
@@ -145,7 +146,7 @@ fn each_write_of_a_new_instance_is_refused_at_the_quota() {
 
 #[test]
 fn each_write_of_a_new_key_is_refused_at_the_quota() {
-    let mut node = Node::at_level(FeatureLevel::QUOTAS);
+    let mut node = Node::at_level(old_rules::QUOTAS);
     let (strict, session) = (lease(&mut node, &grant_strict(1, 0)), session(&mut node));
     accept(&mut node, &quota("default/shop/*", [None, Some(1), None]));
     accept(&mut node, &write(put("shop/old", "1")));
@@ -166,7 +167,7 @@ fn each_write_of_a_new_key_is_refused_at_the_quota() {
 
 #[test]
 fn quota_below_the_usage_refuses_only_growth() {
-    let mut node = Node::at_level(FeatureLevel::QUOTAS);
+    let mut node = Node::at_level(old_rules::QUOTAS);
     let session = session(&mut node);
     let lock = consul::write(vec![consul::lock("lock", session)], false);
     for command in [
@@ -200,7 +201,7 @@ fn quota_below_the_usage_refuses_only_growth() {
 
 #[test]
 fn full_quota_accepts_a_large_drain_and_limits_the_growth_of_a_status() {
-    let mut node = Node::at_level(FeatureLevel::QUOTAS);
+    let mut node = Node::at_level(old_rules::QUOTAS);
     for command in [plain("a"), plain("b"), drain("b", 1_000), quota("*/*", [Some(0); 3])] {
         accept(&mut node, &command);
     }
@@ -220,7 +221,7 @@ fn full_quota_accepts_a_large_drain_and_limits_the_growth_of_a_status() {
 
 #[test]
 fn full_list_of_quotas_accepts_only_changes() {
-    let mut node = Node::at_level(FeatureLevel::QUOTAS);
+    let mut node = Node::at_level(old_rules::QUOTAS);
     for number in 0..QUOTAS_MAX {
         node.apply(&quota(&format!("team-{number}/*"), [Some(1); 3]));
     }
@@ -287,7 +288,7 @@ proptest! {
 
     #[test]
     fn counters_equal_a_recount_and_never_grow_above_a_limit(commands in prop::collection::vec(commands(), 1..80)) {
-        let mut node = Node::at_level(FeatureLevel::QUOTAS);
+        let mut node = Node::at_level(old_rules::QUOTAS);
         for command in &commands {
             let before = node.state.clone();
             node.apply(command);
@@ -317,7 +318,7 @@ proptest! {
 
 #[test]
 fn drains_exceed_a_quota_by_a_limited_amount_that_leaves_room_for_a_maintenance() {
-    let mut node = Node::at_level(FeatureLevel::QUOTAS);
+    let mut node = Node::at_level(old_rules::QUOTAS);
     let ids: Vec<String> = (0..100).map(|number| format!("i{number}")).collect();
     for id in &ids {
         node.apply(&plain(id));
@@ -346,7 +347,7 @@ fn drains_exceed_a_quota_by_a_limited_amount_that_leaves_room_for_a_maintenance(
 #[test]
 fn quota_far_below_the_usage_accepts_a_small_change_that_takes_an_instance_out() {
     for (large_instances, expected) in [(70, 5), (1_100, 2)] {
-        let mut node = Node::at_level(FeatureLevel::QUOTAS);
+        let mut node = Node::at_level(old_rules::QUOTAS);
         let mut large = parts(80);
         large.metadata = Metadata::parse([("note".to_owned(), "x".repeat(16_000))]).unwrap();
         let large = spec(large);

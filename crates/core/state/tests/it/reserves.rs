@@ -6,7 +6,7 @@ use quorate_model::{
     Availability, Check, CheckOptions, Checks, CopyChange, FeatureLevel, GuardScope, LeaseId, Lifetime, Liveness,
     LogTime, MinAvailable, Origin, Probe, ReadableServices, RemoveAfter, ServiceKey, Term,
     claim::{ClaimAction, ClaimRequest},
-    limits,
+    limits, old_rules,
 };
 use quorate_state::{Command, CopyWrite, Counted, GuardCounts, Mutation, Outcome, Rejection, State, Takeover};
 
@@ -50,7 +50,7 @@ fn service_key(namespace: &str, service: &str) -> ServiceKey {
 
 /// Uses up the share of one token, and checks the reserve of another one after a snapshot.
 fn exhaust(counted: Counted, create: impl Fn(&str) -> Command) -> Node {
-    let mut node = Node::at_level(FeatureLevel::TOKEN_SHARES);
+    let mut node = Node::at_level(old_rules::TOKEN_SHARES);
     for number in 0..counted.limit() {
         assert_eq!(
             rejection(send(&mut node, CARELESS, &create(&format!("n{number}")))),
@@ -456,7 +456,7 @@ fn mass_demotion_of_copies_does_not_delay_an_expiry() {
 
 #[test]
 fn extending_a_guard_does_not_move_it_to_a_full_share() {
-    let mut node = Node::at_level(FeatureLevel::TOKEN_SHARES);
+    let mut node = Node::at_level(old_rules::TOKEN_SHARES);
     for number in 0..limits::GUARDS_MAX {
         send(&mut node, CARELESS, &raise_guard(service(&format!("n{number}")), 1_000));
     }
@@ -471,7 +471,7 @@ fn extending_a_guard_does_not_move_it_to_a_full_share() {
 
 #[test]
 fn cached_counts_of_guards_follow_newer_and_older_views() {
-    let mut node = Node::at_level(FeatureLevel::TOKEN_SHARES);
+    let mut node = Node::at_level(old_rules::TOKEN_SHARES);
     let views = [
         (raise_guard(service("web"), 1_000), [1, 1]),
         (raise_guard(service("ads"), 1_000), [2, 1]),
@@ -503,7 +503,7 @@ fn write(node: &mut Node, token: u64, sequence: u64, count: usize) -> LeaseId {
 fn with_eight_outcomes_max() -> Node {
     let state = State::with_retained_outcomes_max(8);
     let mut node = Node { state };
-    node.apply(&bootstrap_at(FeatureLevel::TOKEN_SHARES));
+    node.apply(&bootstrap_at(old_rules::TOKEN_SHARES));
     node
 }
 
@@ -568,7 +568,7 @@ fn listings_skip_the_services_that_are_not_readable() {
 
 #[test]
 fn due_changes_in_the_middle_of_the_burst_of_another_token_do_not_wait() {
-    let mut node = Node::at_level(FeatureLevel::TOKEN_SHARES);
+    let mut node = Node::at_level(old_rules::TOKEN_SHARES);
     let mut others = Vec::new();
     for ms in 1_000..2_000 {
         let (id, token) = (format!("i{ms}"), if ms == 1_500 { OTHER } else { CARELESS });

@@ -2,9 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use quorate_model::{
-    FeatureLevel, GuardScope, InstanceKey, Lifetime, Resync, ServiceKey, Takeover, Verdict, WatchScope,
-};
+use quorate_model::{GuardScope, InstanceKey, Lifetime, Resync, ServiceKey, Takeover, Verdict, WatchScope, old_rules};
 use quorate_state::{Command, Mutation, applied_entry::AppliedEntry};
 
 use crate::{
@@ -31,7 +29,7 @@ fn in_service(service: usize, id: usize) -> InstanceKey {
 
 /// Services with the same number of instances, all on one node. Returns the name of that node too.
 fn with_large_node(services: usize, instances: usize) -> (Node, String) {
-    let (mut node, spec) = (Node::at_level(FeatureLevel::TRAFFIC), spec(parts(80)));
+    let (mut node, spec) = (Node::at_level(old_rules::TRAFFIC), spec(parts(80)));
     for key in (0..services).flat_map(|service| (0..instances).map(move |id| in_service(service, id))) {
         node.apply(&Command::Mutate(Mutation::Register {
             key,

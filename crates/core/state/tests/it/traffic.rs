@@ -4,8 +4,8 @@
 
 use proptest::prelude::*;
 use quorate_model::{
-    Availability, Check, CheckOptions, Checks, FeatureLevel, GuardScope, Health, InstanceKey, Lifetime, LogTime,
-    Metadata, OverrideTarget, Probe, SpecParts, Takeover, Verdict, VersionEffect, Weight,
+    Availability, Check, CheckOptions, Checks, GuardScope, Health, InstanceKey, Lifetime, LogTime, Metadata,
+    OverrideTarget, Probe, SpecParts, Takeover, Verdict, VersionEffect, Weight, old_rules,
 };
 use quorate_state::{Command, EntryPosition, Mutation, Outcome, Rejection, State};
 
@@ -21,7 +21,7 @@ use crate::{
 
 const RAISE: Command = Command::RaiseFeatureLevel {
     by: LEADERSHIP,
-    level: FeatureLevel::TRAFFIC,
+    level: old_rules::TRAFFIC,
 };
 
 pub(crate) fn node_key(name: &str) -> InstanceKey {
@@ -73,7 +73,7 @@ fn weights(node: &Node) -> Vec<u16> {
 
 #[test]
 fn full_quota_accepts_only_records_of_failing_nodes_with_instances() {
-    let mut node = Node::at_level(FeatureLevel::QUOTAS);
+    let mut node = Node::at_level(old_rules::QUOTAS);
     node.apply(&register_in_consul("a:1", 1));
     let limits = quorate_state::QuotaLimits {
         instances: Some(0),
@@ -100,7 +100,7 @@ fn force_clearing() -> Command {
 
 #[test]
 fn node_changes_its_500_services_in_one_entry() {
-    let mut node = Node::at_level(FeatureLevel::TRAFFIC);
+    let mut node = Node::at_level(old_rules::TRAFFIC);
     for number in 0..500 {
         node.apply(&register_in_consul(&format!("a:{number}"), 3));
     }
@@ -119,7 +119,7 @@ fn instance_of_another_api_is_on_the_node_with_its_address() {
         ("db.test", "db.test"),
     ] {
         let (mut node, mut endpoint) = (
-            Node::at_level(FeatureLevel::TRAFFIC),
+            Node::at_level(old_rules::TRAFFIC),
             parts(80).endpoints.as_slice()[0].clone(),
         );
         endpoint.address = address.parse().unwrap();
@@ -131,7 +131,7 @@ fn instance_of_another_api_is_on_the_node_with_its_address() {
 
 /// A state with instances at the host `localhost`.
 fn at_localhost(instances: usize) -> Node {
-    let mut node = Node::at_level(FeatureLevel::TRAFFIC);
+    let mut node = Node::at_level(old_rules::TRAFFIC);
     let mut endpoint = parts(80).endpoints.as_slice()[0].clone();
     endpoint.address = "localhost".parse().unwrap();
     for id in 0..instances {
@@ -180,7 +180,7 @@ fn failing_spelling_of_a_host_decides_beside_an_expired_spelling_that_the_instan
 
 #[test]
 fn drain_or_override_of_the_record_of_a_node_takes_no_instance_out() {
-    let mut node = Node::at_level(FeatureLevel::TRAFFIC);
+    let mut node = Node::at_level(old_rules::TRAFFIC);
     node.apply(&register_in_consul("a:1", 1));
     node.apply(&set_node("a", Verdict::Passing));
     node.apply(&set_override(OverrideTarget::Disable { key: node_key("a") }.into(), 0));
@@ -196,7 +196,7 @@ fn drain_or_override_of_the_record_of_a_node_takes_no_instance_out() {
 
 #[test]
 fn stored_instances_get_their_properties_when_the_level_is_raised() {
-    let mut node = Node::at_level(FeatureLevel::MIRRORS);
+    let mut node = Node::at_level(old_rules::MIRRORS);
     for (id, passing) in [("a:1", 3), ("b:1", 3), ("c:1", 1_000), ("c:2", 10_000)] {
         node.apply(&register_in_consul(id, passing));
     }
@@ -219,7 +219,7 @@ fn stored_instances_get_their_properties_when_the_level_is_raised() {
 
 #[test]
 fn minimum_judges_the_removal_of_an_override_from_level_4_on() {
-    let mut node = Node::at_level(FeatureLevel::MIRRORS);
+    let mut node = Node::at_level(old_rules::MIRRORS);
     let (set, clear) = (set_override(weight_target("a"), 0), clear_override(weight_target("a")));
     node.apply(&register(
         "a",
@@ -243,7 +243,7 @@ fn minimum_judges_the_removal_of_an_override_from_level_4_on() {
 
 #[test]
 fn change_of_the_scale_rewrites_no_other_instance() {
-    let mut node = Node::at_level(FeatureLevel::TRAFFIC);
+    let mut node = Node::at_level(old_rules::TRAFFIC);
     node.apply(&register_in_consul("a:1", 1));
     assert_eq!(node.apply(&register_in_consul("a:2", 1_000)).1.len(), 1);
     assert_eq!(weights(&node), [50, 50_000]);
@@ -252,7 +252,7 @@ fn change_of_the_scale_rewrites_no_other_instance() {
 #[test]
 fn expired_node_spares_the_instances_of_other_apis_that_have_a_later_sign_of_life() {
     for (verdict, spared) in [(Verdict::Passing, 100), (Verdict::Critical, 0)] {
-        let mut node = Node::at_level(FeatureLevel::TRAFFIC);
+        let mut node = Node::at_level(old_rules::TRAFFIC);
         let address = parts(80).endpoints.as_slice()[0].address.to_string();
         node.apply(&set_node(&address, verdict));
         node.apply(&register("earlier", spec(parts(80))));
@@ -272,7 +272,7 @@ fn expired_node_spares_the_instances_of_other_apis_that_have_a_later_sign_of_lif
 
 #[test]
 fn instance_without_a_port_counts_for_the_minimum_only_among_its_like() {
-    for level in [FeatureLevel::MIRRORS, FeatureLevel::TRAFFIC] {
+    for level in [old_rules::MIRRORS, old_rules::TRAFFIC] {
         let (mut node, mut endpoint) = (Node::at_level(level), parts(9).endpoints.as_slice()[0].clone());
         endpoint.protocol = Some("no-port".parse().unwrap());
         node.apply(&register("a", spec(SpecParts::new(endpoint.into()))));
@@ -281,7 +281,7 @@ fn instance_without_a_port_counts_for_the_minimum_only_among_its_like() {
         node.apply(&register("b", spec(parts(80))));
         assert_eq!(
             is_below_minimum(&node.apply(&drain("b", 100)).0),
-            level == FeatureLevel::TRAFFIC
+            level == old_rules::TRAFFIC
         );
     }
 }
@@ -323,7 +323,7 @@ proptest! {
     fn watchers_and_restored_members_have_the_same_traffic(
         steps in prop::collection::vec((0..19_u8, 0..3_usize, 0..3_usize), 120),
     ) {
-        let mut state = Node::at_level(FeatureLevel::MIRRORS).state;
+        let mut state = Node::at_level(old_rules::MIRRORS).state;
         let mut watched = all_instances(&state);
         for (index, kind) in (2..).zip(steps) {
             let at = EntryPosition { time: LogTime::from_ms(index * 1_500), ..position(index) };

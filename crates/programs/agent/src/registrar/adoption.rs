@@ -8,10 +8,7 @@ use std::{
 use quorate_client::{Error, LeaseState, Lifetime, Reason, RegisterOptions, Write};
 use quorate_model::{InstanceKey, InstanceSpec, LeaseId, Liveness, ResolvedInstance, SpecParts, Takeover};
 
-use super::{
-    Catalogs, Record, Registrar, Role, earlier_owners::has_missed_renewal, is_limit, leases::SKIPPED_MAX,
-    requests::Instances,
-};
+use super::{Catalogs, Record, Registrar, Role, earlier_owners::has_missed_renewal, is_limit, requests::Instances};
 use crate::service::Service;
 
 /// The reason for an adoption.
@@ -31,12 +28,12 @@ impl Registrar {
         let highest = self.homes.values().copied().max().unwrap_or_default();
         loop {
             let next = ids.last_key_value().map_or(0, |(number, _)| number + 1);
-            let (number, state) = match Box::pin(self.visible_lease_from(next)).await {
+            let (number, id) = match Box::pin(self.leases.grant_from(next)).await {
                 // A full cluster grants only the existing leases, whose instances still need results.
                 Err(error) if is_limit(error.reason()) && !ids.is_empty() => break,
                 found => found?,
             };
-            let id = state.lease.id;
+            let state = self.lease_state(id).await?;
             if state.instances.is_empty() && !ids.is_empty() && number > highest {
                 self.client.revoke_lease(id).await?;
                 break;
@@ -63,22 +60,6 @@ impl Registrar {
         self.refusals.clear();
         self.await_first_results();
         Ok(())
-    }
-
-    /// Below feature level 4, a lease from before the enforcement of access is granted even to a token that may not use it.
-    async fn visible_lease_from(&self, first: usize) -> Result<(usize, LeaseState), Error> {
-        let mut next = first;
-        loop {
-            let (number, id) = self.leases.grant_from(next).await?;
-            let error = match self.lease_state(id).await {
-                Err(error) if is_ended_or_hidden(&error) && number < first + SKIPPED_MAX => error,
-                state => return state.map(|state| (number, state)),
-            };
-            if self.leases.grant(number, None).await? != id {
-                return Err(error);
-            }
-            next = number + 1;
-        }
     }
 
     /// Compares the records with the leases: an operator may have deregistered an instance, and a lease that was
@@ -157,19 +138,12 @@ impl Registrar {
         let write = |it: RegisterOptions| Write::register(key.service.clone(), key.id.clone(), it);
         let writes = vec![write(first), write(options(spec, Lifetime::Lease(lease)))];
         let client = self.client.with_namespace(key.namespace.clone());
-        let is_registered = match client.write_atomic(writes).await {
-            Ok(_) => true,
-            // Below feature level 4, no drain is retained.
-            Err(error) if error.reason() == Some(Reason::UpgradePending) => false,
-            // A member before 0.3.0 executes the writes one by one.
-            Err(error @ Error::OutcomeUnknown { .. }) => self.own_instance(key).await?.map(|_| true).ok_or(error)?,
-            Err(error) => return Err(error),
-        };
+        client.write_atomic(writes).await?;
         let ids = self.leases.by_number().clone();
         if let Some((number, _)) = ids.into_iter().find(|(_, id)| *id == lease) {
             self.homes.insert(key.clone(), number);
         }
-        Ok(is_registered)
+        Ok(true)
     }
 
     /// Whether an instance has the owner of this process, apart from the address and the directory.

@@ -18,7 +18,7 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Registrar {
     /// Reports a recent denial for all leases that this process or a predecessor may have abandoned. A later pass
-    /// repeats it, so errors are ignored, such as those of an older cluster.
+    /// repeats it, so errors are ignored.
     pub(super) async fn report_denial(&mut self, is_pass_denied: bool) {
         let now = Instant::now();
         if is_pass_denied || self.refusals.values().any(Refusal::is_denial) {

@@ -5,17 +5,22 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use quorate_client::{Error, Lifetime, Reason, RegisterOptions, Write};
 use quorate_model::{
-    Availability, CheckName, CheckOutput, Checks, Health, Holder, InstanceKey, InstanceSpec, InvalidValue, LeaseId,
-    ResolvedInstance, Takeover, Verdict, limits,
+    Availability, Check, CheckName, CheckOutput, CheckState, Checks, Health, Holder, InstanceKey, InstanceSpec,
+    InvalidValue, LeaseId, ResolvedInstance, Takeover, Verdict, limits, traffic::Impairment,
 };
 use tokio::time::Instant;
 
-use super::{Origin, Record, Registrar, is_refusal, unread::is_added};
+use super::{Origin, Record, Registrar, is_refusal};
 use crate::service::{CheckKind, Service};
 
 /// The time for which a former endpoint stays while the checks of its successor run. Most checks need far less, and their
 /// instance then changes in one revision.
 const FIRST_RESULTS_WAIT: Duration = Duration::from_secs(1);
+
+/// Whether the cluster has added a check to its response, to show an impairment.
+pub(super) fn is_added(check: &Check, state: &CheckState) -> bool {
+    Impairment::shown_by(state).is_some_and(|it| check.name.as_str().starts_with(it.check_name()))
+}
 
 /// The registered checks whose results come from this process.
 pub(super) fn reported_checks(instance: &ResolvedInstance) -> Vec<(CheckName, Health)> {
@@ -112,7 +117,7 @@ impl Registrar {
         let (key, mut spare) = (instance.key(), reported_checks(instance));
         // As for an adopted instance, `report` now sends the results of the defined checks.
         if let Some(record) = self.records.get_mut(key) {
-            record.origin = Origin::Inspected;
+            record.origin = Origin::Adopted;
             record.registered = None;
             record.is_outdated = false;
             record.reported.retain(|name, _| wanted.has_check(name));
@@ -208,7 +213,7 @@ impl Registrar {
             }
             if let Some(record) = self.records.get_mut(key) {
                 *record = Record {
-                    origin: Origin::Inspected,
+                    origin: Origin::Adopted,
                     is_outdated: true,
                     ..Record::on(record.lease)
                 };
@@ -235,8 +240,7 @@ impl Registrar {
 
     /// Keeps the registered checks, so that a return to the earlier definition adds nothing to a quota.
     fn critical_spec(&self, instance: &ResolvedInstance, service: &Service) -> Result<InstanceSpec, InvalidValue> {
-        let initial = self.sends_initial_results.then_some(Verdict::Critical);
-        let mut parts = service.spec(&self.address, |_| initial)?.into_parts();
+        let mut parts = service.spec(&self.address, |_| Some(Verdict::Critical))?.into_parts();
         let at = |checks: &Checks, index: usize| (checks.as_slice()[index].clone(), checks.options(index).clone());
         let kept = (instance.instance.checks().enumerate())
             .filter(|(_, (check, state))| !service.has_check(&check.name) && !is_added(check, state))

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use quorate_client::{Error, Lifetime, Reason, RegisterOptions, Write, Written};
+use quorate_client::{Error, Lifetime, RegisterOptions, Write, Written};
 use quorate_model::{CheckName, Health, InstanceKey, LeaseId, Liveness, ResolvedInstance, Verdict, limits};
 use tokio::time::Instant;
 
@@ -25,7 +25,6 @@ impl Registrar {
     pub(super) async fn register(&mut self) -> Result<(), Error> {
         let (catalog, mut writes) = (Arc::clone(&self.catalog), Vec::new());
         let mut resumed = BTreeSet::<InstanceKey>::new();
-        let mut large = BTreeSet::<InstanceKey>::new();
         let mut due = Vec::new();
         for (key, service) in &catalog.services {
             let registered = self.records.get(key).and_then(|record| record.registered.as_ref());
@@ -49,7 +48,7 @@ impl Registrar {
                 if matches!(check.kind, CheckKind::Ttl(..)) {
                     return last_verdict(predecessor?, &check.name);
                 }
-                Some(self.monitors.result(check).filter(|_| self.sends_initial_results)?.0)
+                Some(self.monitors.result(check)?.0)
             });
             match spec {
                 Ok(spec) => {
@@ -60,7 +59,6 @@ impl Registrar {
                             continue;
                         }
                     }
-                    large.extend(spec.is_large().then(|| key.clone()));
                     let options = RegisterOptions {
                         spec,
                         takeover,
@@ -76,13 +74,8 @@ impl Registrar {
         }
         let mut failure = Ok(());
         for (key, result) in self.write(writes).await {
-            // A large service needs a higher feature level even without initial results.
-            let blames_results = self.sends_initial_results && !large.contains(&key);
             match result {
                 Ok(written) => self.note_registered(&key, &catalog.services[&key], written, resumed.contains(&key)),
-                Err(error) if error.reason() == Some(Reason::UpgradePending) && blames_results => {
-                    self.sends_initial_results = false;
-                }
                 Err(error) => failure = self.note_error(&key, error).and(failure),
             }
         }

@@ -6,7 +6,10 @@ use std::collections::BTreeMap;
 use quorate_client::{Error, Write};
 use quorate_model::{Availability, CheckName, CheckOutput, Health, InstanceKey, ResolvedInstance, Verdict};
 
-use super::{Record, Registrar, is_refusal, outdated::reported_checks, unread::is_added};
+use super::{
+    Record, Registrar, is_refusal,
+    outdated::{is_added, reported_checks},
+};
 use crate::service::{CheckKind, CheckResult, MISSING_CHECK, Service};
 
 fn not_run() -> CheckResult {
@@ -40,14 +43,11 @@ impl Registrar {
                 }
                 is_outdated && results.is_empty() && is_enabled
             } else {
-                // Its file may be invalid.
-                is_enabled || self.defined.unread_files.is_empty()
+                true
             };
             if deregisters {
                 records.remove(&key);
-                (self.host.log)(&format!(
-                    "deregistering {key}, whose definition is changed, invalid or deleted"
-                ));
+                (self.host.log)(&format!("deregistering {key}, whose definition is changed or deleted"));
                 writes.push((key.clone(), Write::deregister(name.clone(), id.clone(), generation)));
             }
         }

@@ -1,19 +1,18 @@
 //! Tells a restored source from a wrong one. Both have another identity than the claim records, but only the restored
 //! one has the instances of the copies. The comparison precedes the claim, so a wrong source changes nothing.
-//! A mirror of version 0.3.0 has no claim, so its source is known only by the copies that it renews.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use quorate_model::{
-    InstanceSpec, Liveness, NamespaceName,
-    claim::{ClaimAction, ClaimRequest, ClaimRole, SourceId},
+    NamespaceName,
+    claim::{ClaimAction, ClaimRole},
 };
 use tokio::time::{Instant, timeout};
 
-use super::{Admission, Claim, Link};
+use super::{Admission, Claim};
 use crate::{
     Error,
-    copy::{self, Format, Items, Key, ROUTING_BITS},
+    copy::{Format, Items, Key, ROUTING_BITS},
     source::{Event, Source},
     target::Target,
 };
@@ -24,28 +23,10 @@ const PAUSE: Duration = Duration::from_secs(15);
 /// A watch reconnects without an error, so the read of the source needs a limit.
 const READ_TIME: Duration = Duration::from_secs(120);
 
-/// Copies that stay live for this time have a running mirror: three times their TTL, which an election extends.
-const RIVAL_AFTER: Duration = Duration::from_secs(45);
-
 /// Whether at least half of the copies have their instance. Ids are not enough: two clouds often use the same.
 fn recognizes(copies: &BTreeMap<Key, u64>, items: &Items) -> bool {
     let known = copies.iter().filter(|(key, hash)| {
         matches!(items.get(*key), Some(Some(Ok(item))) if (item.hash & ROUTING_BITS) == (**hash & ROUTING_BITS))
-    });
-    2 * known.count() >= copies.len()
-}
-
-/// Hashes of the addresses and ports, which all versions copy alike.
-fn addresses(spec: &InstanceSpec) -> impl Iterator<Item = u64> {
-    let endpoints = spec.endpoints().iter().filter(|it| !it.is_for_checks());
-    endpoints.map(|it| copy::hash(&(&it.address, it.port)))
-}
-
-/// As [`recognizes`], by one of the [`addresses`] of each copy. An instance that was drained during the upgrade counts.
-fn recognizes_addresses(copies: &BTreeMap<Key, u64>, items: &Items) -> bool {
-    let known = copies.iter().filter(|(key, address)| match items.get(*key) {
-        Some(Some(Ok(item))) => addresses(&item.spec).any(|it| it == **address),
-        listed => listed.is_some(),
     });
     2 * known.count() >= copies.len()
 }
@@ -73,7 +54,7 @@ impl Claim {
         if !is_due {
             return Ok(());
         }
-        let (status, cluster) = self.exchange(ClaimAction::Observe).await?;
+        let (status, _) = self.exchange(ClaimAction::Observe).await?;
         let status = status.unwrap_or_default();
         let is_foreign = status.role == ClaimRole::Refused;
         self.has_seen_rival
@@ -83,11 +64,7 @@ impl Claim {
             self.admission.set(Admission::Barred);
             return Ok(());
         }
-        let is_recognized = if is_doubtful {
-            Box::pin(self.compare(namespace)).await?
-        } else {
-            cluster.is_none() || status.role != ClaimRole::Vacant || Box::pin(self.compare_unclaimed(namespace)).await?
-        };
+        let is_recognized = !is_doubtful || Box::pin(self.compare(namespace)).await?;
         self.admission.set(if is_recognized {
             Admission::Unknown
         } else {
@@ -106,40 +83,6 @@ impl Claim {
         Ok(recognizes(&copies, &self.read_source(namespace).await?))
     }
 
-    /// Suspect copies do not count: the right source may have replaced all instances since its mirror was stopped.
-    async fn compare_unclaimed(&self, namespace: &NamespaceName) -> Result<bool, Error> {
-        let listed_at = Instant::now();
-        let copies = Box::pin(self.list_unclaimed()).await?;
-        if copies.is_empty() || recognizes_addresses(&copies, &self.read_source(namespace).await?) {
-            return Ok(true);
-        }
-        let since = self.doubted_at.get().unwrap_or(listed_at);
-        self.doubted_at.set(Some(since));
-        self.has_seen_rival.set(listed_at >= since + RIVAL_AFTER);
-        Ok(false)
-    }
-
-    /// An address of each live copy, if the origin has no claim.
-    async fn list_unclaimed(&self) -> Result<BTreeMap<Key, u64>, Error> {
-        let Link::Quorate(client) = &self.target else {
-            return Ok(BTreeMap::new());
-        };
-        // The claim in a restored target is vacant for its own source, but refuses an observer without one.
-        let request = ClaimRequest::new(self.process.get(), SourceId::default(), false, ClaimAction::Observe);
-        let name = &self.options.origin.name;
-        let observed = Box::pin(client.claim_origin(name, request)).await;
-        if observed.map_err(|error| self.to.error(&error))?.value.role != ClaimRole::Vacant {
-            return Ok(BTreeMap::new());
-        }
-        let listed = client.list_copies(name).await.map_err(|error| self.to.error(&error))?;
-        let live = listed.value.iter().filter(|it| it.liveness() == Liveness::Live);
-        let copies = live.filter_map(|it| {
-            let key = (it.key().service.clone(), it.key().id.clone());
-            Some((key, addresses(it.spec()).next()?))
-        });
-        Ok(copies.collect())
-    }
-
     async fn read_source(&self, namespace: &NamespaceName) -> Result<Items, Error> {
         let format = Format::new(self.options.origin.clone(), &self.to);
         let (mut source, _) = Source::open(&self.from, namespace, format, self.options.namespaces.len()).await?;
@@ -156,6 +99,8 @@ mod tests {
     use std::rc::Rc;
 
     use quorate_model::{Endpoint, SpecParts};
+
+    use quorate_model::InstanceSpec;
 
     use super::*;
     use crate::copy::Desired;

@@ -8,7 +8,7 @@ use quorate_consul_mapping::{
     names, tags,
 };
 use quorate_model::{
-    Address, Endpoint, FeatureLevel, Health, InstanceSpec, InvalidValue, OriginName, ServiceName, SpecParts,
+    Address, Endpoint, Health, InstanceSpec, InvalidValue, OriginName, ServiceName, SpecParts,
     traffic::{ExactWeights, HEALTH_KEY, WEIGHTS_KEY},
 };
 use serde::{Deserialize, Deserializer, Serialize};
@@ -209,14 +209,9 @@ impl Entry {
             let spec = self.spec(weights, node_meta).map_err(|problem| problem.to_string());
             spec.and_then(|spec| format.item(&key, &spec, weight, health))
         };
-        // An instance is copied even if the metadata of its node does not fit, or fits only from feature level 4 on.
+        // An instance is copied even if the metadata of its node does not fit.
         let node_meta = node.copied_meta().map_or_default(|it| it.pairs);
-        let item = match convert(node_meta) {
-            Ok(full) if full.spec.is_large() => {
-                convert(BTreeMap::new()).map(|plain| if plain.spec.is_large() { full } else { plain })
-            }
-            item => item.or_else(|_| convert(BTreeMap::new())),
-        };
+        let item = convert(node_meta).or_else(|_| convert(BTreeMap::new()));
         Some((key, item))
     }
 
@@ -247,7 +242,7 @@ impl Entry {
         let mut parts = SpecParts::new(endpoint.into());
         parts.locality.region = service.locality.get("Region").and_then(|it| it.parse().ok());
         parts.locality.zone = service.locality.get("Zone").and_then(|it| it.parse().ok());
-        tags::to_spec(&parts, &service.meta, &attributes, &service.tags, FeatureLevel::NEWEST)
+        tags::to_spec(&parts, &service.meta, &attributes, &service.tags)
     }
 }
 

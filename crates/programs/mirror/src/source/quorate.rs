@@ -136,12 +136,11 @@ impl Gate {
 impl Cluster {
     /// Fails if the token can read nothing: a watch would then show an empty catalog.
     async fn access(&self) -> Result<Access, Error> {
-        let status = match self.client.check_access().await {
-            Ok(response) if response.value.enforced => response.value,
-            // The first release has no access control.
-            Err(error) if error.reason() != Some(Reason::Unimplemented) => return Err(self.side.error(&error)),
-            Ok(_) | Err(_) => return Ok(Access::Open),
-        };
+        let response = self.client.check_access().await;
+        let status = response.map_err(|error| self.side.error(&error))?.value;
+        if !status.enforced {
+            return Ok(Access::Open);
+        }
         let (namespace, mut rules) = (&self.namespace, status.rules);
         rules.retain(|rule| reaches(rule, namespace) || (self.copies_nodes && reaches(rule, &attributes::NODES)));
         if rules.iter().any(|rule| reaches(rule, namespace)) {
@@ -486,7 +485,6 @@ fn node(record: &ResolvedInstance) -> Option<(String, Rc<NodeMeta>)> {
 /// Absent for an instance that is itself a copy.
 fn convert(format: &Format, nodes: &Nodes, instance: &ResolvedInstance) -> Option<(Key, Option<Item>)> {
     let (key, spec) = (format.key(&instance.key().service, &instance.key().id), instance.spec());
-    // Members of earlier releases ignore the filter.
     if instance.origin().is_some() || spec.metadata().iter().any(|(key, _)| key.as_str() == ORIGIN_KEY) {
         return None;
     }

@@ -120,9 +120,7 @@ impl CheckDefinition {
         let mut check = Self::parse_texts(&mut fields)?;
         check.service_id = fields.text("ServiceID")?;
         check.output = fields.text("Output")?;
-        // Every reader of the service gets the definition, so it must not have a secret.
-        let mut definition = fields.clone().object("Definition")?;
-        definition.refuse(&["Header", "Body"], "this part of the definition of a check")?;
+        check_external_fields(fields.clone())?;
         let external = ["Type", "Definition", "Interval", "Timeout", "ExposedPort"].into_iter();
         let external = external.filter_map(|name| Some((name.to_owned(), fields.take(name)?)));
         check.kind = CheckKind::External(external.filter(|(_, value)| !is_default(value)).collect());
@@ -156,26 +154,46 @@ impl CheckDefinition {
         })
     }
 
-    /// The check of an instance, for its first endpoint. Members follow redirects only if checks can have options.
-    pub(crate) fn check(&self, name: CheckName, has_options: bool) -> (Check, CheckOptions) {
+    /// The check of an instance, for its first endpoint.
+    pub(crate) fn check(&self, name: CheckName) -> (Check, CheckOptions) {
         let CheckKind::Probe(active) = &self.kind else {
             return (Check::new(name, Probe::Reported), CheckOptions::default());
         };
         let mut options = active.options.clone();
         // A check without a result is shown as critical, and is probed sooner.
         options.initial = self.status.filter(|status| *status != Verdict::Critical);
-        let probe = if has_options {
-            active.probe.clone()
-        } else {
-            active.passing_redirects()
-        };
         (
             Check {
                 pace: active.pace,
-                ..Check::new(name, probe)
+                ..Check::new(name, active.probe.clone())
             },
             options,
         )
+    }
+}
+
+/// Refuses values that clients could not decode in a response, and those that may be secret: every reader of the service
+/// gets them.
+fn check_external_fields(mut fields: Fields) -> Result<(), Refusal> {
+    for name in ["Type", "Interval", "Timeout"] {
+        fields.text(name)?;
+    }
+    fields.integer("ExposedPort")?;
+    let mut definition = fields.object("Definition")?;
+    definition.refuse(&["Header", "Body"], "this part of the definition of a check")?;
+    for name in ["HTTP", "Method", "TCP", "UDP", "GRPC", "OSService", "TLSServerName"] {
+        definition.text(name)?;
+    }
+    for name in ["TLSSkipVerify", "TCPUseTLS", "GRPCUseTLS", "DisableRedirects"] {
+        definition.boolean(name)?;
+    }
+    for name in ["Interval", "Timeout", "TTL", "DeregisterCriticalServiceAfter"] {
+        definition.duration(name)?;
+    }
+    if definition.is_default() {
+        Ok(())
+    } else {
+        definition.finish()
     }
 }
 

@@ -14,9 +14,6 @@ use crate::refusal::Refusal;
 /// The timeout of a probe without one.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The last status of redirects.
-const REDIRECT_STATUS_MAX: u32 = 399;
-
 /// A check that members run.
 #[derive(Debug, Clone)]
 pub(crate) struct ActiveProbe {
@@ -49,23 +46,6 @@ pub(super) struct ProbeFields {
     timeout: Option<Duration>,
     rise: i64,
     fall: i64,
-}
-
-// === impl ActiveProbe ===
-
-impl ActiveProbe {
-    /// The probe for members that cannot follow redirects: these pass.
-    pub(crate) fn passing_redirects(&self) -> Probe {
-        let Probe::Http(probe) = &self.probe else {
-            return self.probe.clone();
-        };
-        let status = StatusRange::new(StatusRange::MIN_DEFAULT, REDIRECT_STATUS_MAX).ok();
-        let parts = HttpProbeParts {
-            status: status.filter(|_| self.options.follows_redirects).unwrap_or_default(),
-            ..probe.parts().clone()
-        };
-        HttpProbe::new(parts).map_or_else(|_| self.probe.clone(), |probe| Probe::Http(Box::new(probe)))
-    }
 }
 
 // === impl ProbeFields ===

@@ -12,9 +12,9 @@ use quorate_consul_mapping::{
     names, tags,
 };
 use quorate_model::{
-    Address, Availability, Check, CheckOptions, Checks, Endpoint, FeatureLevel, Health, Holder, Incarnation, Instance,
-    InstanceSpec, InvalidValue, LeaseTtl, Liveness, Locality, Metadata, ProtocolName, RemoveAfter, ResolvedInstance,
-    SpecParts, Tags, Verdict, Version, Weight, limits,
+    Address, Availability, Check, CheckOptions, Checks, Endpoint, Health, Holder, Incarnation, Instance, InstanceSpec,
+    InvalidValue, LeaseTtl, Liveness, Locality, Metadata, ProtocolName, RemoveAfter, ResolvedInstance, SpecParts, Tags,
+    Verdict, Version, Weight, limits,
 };
 
 use crate::{
@@ -63,8 +63,6 @@ pub(super) struct Edit {
     pub(super) restarts: bool,
     /// The availability to set, if any.
     pub(super) availability: Option<Availability>,
-    /// Whether the cluster supports the options of checks. Without them, checks run as in release 1.
-    pub(super) has_options: bool,
     /// The id of the service; empty for a node.
     id: String,
     pub(super) node_address: String,
@@ -102,7 +100,6 @@ impl Edit {
             before: None,
             restarts: false,
             availability: None,
-            has_options: false,
             id: id.id.clone(),
             node_address: node_address.to_owned(),
         }
@@ -261,7 +258,7 @@ impl Edit {
         };
         self.attributes.checks.insert(name.clone(), attributes);
         self.results.extend(result.map(|result| (name.clone(), result)));
-        let (check, options) = definition.check(name.parse().expect("the names of checks are valid"), self.has_options);
+        let (check, options) = definition.check(name.parse().expect("the names of checks are valid"));
         // The order stays, so that a repeated registration is no change.
         self.checks
             .insert(position.unwrap_or(self.checks.len()), (check, options, target));
@@ -292,20 +289,9 @@ impl Edit {
             && !self.attributes.is_in_maintenance()
     }
 
-    /// Whether release 1 would have refused it.
-    pub(super) fn needs_options(&self) -> bool {
-        let has_request = |options: &CheckOptions| options.method.is_some() || options.body.is_some();
-        self.attributes.long_id.is_some() || self.checks.iter().any(|(_, options, _)| has_request(options))
-    }
-
     /// The options of a check, with the times that the state machine enforces. A single TTL is that of the lease.
     fn with_deadlines(&self, check: &Check, options: &CheckOptions) -> CheckOptions {
-        let Some(attributes) = self
-            .attributes
-            .checks
-            .get(check.name.as_str())
-            .filter(|_| self.has_options)
-        else {
+        let Some(attributes) = self.attributes.checks.get(check.name.as_str()) else {
             return CheckOptions::default();
         };
         let has_several = self
@@ -330,7 +316,7 @@ impl Edit {
 
     /// The health with which an unchanged probe enters a new generation, so that its instance stays in responses.
     fn continued_health(&self, check: &Check, target: &Target, incarnation: Incarnation) -> Option<Verdict> {
-        let before = self.before.as_ref().filter(|_| self.has_options)?;
+        let before = self.before.as_ref()?;
         let (old, state) = before
             .checks()
             .find(|(old, _)| old.name == check.name && old.probe == check.probe)?;
@@ -347,7 +333,7 @@ impl Edit {
     }
 
     /// The instance to register. Fails if it is invalid.
-    pub(super) fn to_spec(&self, incarnation: Incarnation, level: FeatureLevel) -> Result<InstanceSpec, InvalidValue> {
+    pub(super) fn to_spec(&self, incarnation: Incarnation) -> Result<InstanceSpec, InvalidValue> {
         let mut targets = vec![self.endpoint.clone()];
         if self.attributes.uses_node_address {
             targets[0].host.clone_from(&self.node_address);
@@ -408,7 +394,7 @@ impl Edit {
             checks: Checks::with_options(checks)?,
         };
         if let Some(list) = &self.defined_tags {
-            return tags::to_spec(&parts, &self.metadata, &self.attributes, list, level);
+            return tags::to_spec(&parts, &self.metadata, &self.attributes, list);
         }
         let mut metadata = self.metadata.clone();
         metadata.insert(KEY.to_owned(), self.attributes.to_text());
@@ -472,7 +458,7 @@ mod tests {
             let mut edit = Edit::new(&ServiceId::new("10.0.0.5", "web"), "10.0.0.5");
             edit.define(&ServiceDefinition::parse(Fields::parse(body.as_bytes()).unwrap()).unwrap());
             edit.reached_host = reached.map(str::to_owned);
-            let spec = edit.to_spec(1.try_into().unwrap(), FeatureLevel::NEWEST).unwrap();
+            let spec = edit.to_spec(1.try_into().unwrap()).unwrap();
             assert_eq!(spec.checks().iter().any(Check::is_of_host), expected, "{body}");
         }
     }

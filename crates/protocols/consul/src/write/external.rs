@@ -8,7 +8,7 @@ use quorate_consul_mapping::{
     attributes::{self, Attributes, ServiceId},
     names,
 };
-use quorate_model::{Address, FeatureLevel, InstanceKey, ResolvedInstance};
+use quorate_model::{Address, InstanceKey, ResolvedInstance};
 
 use super::{
     checks,
@@ -117,7 +117,7 @@ async fn edit_record(plan: &mut Plan<'_>, name: &str, registration: &Registratio
         return Err(Refusal::internal("Must provide address if SkipNodeUpdate is not set"));
     }
     let key = attributes::node_key(name)?;
-    if plan.view.record(name).is_none() && plan.view.0.feature_level() >= FeatureLevel::TRAFFIC {
+    if plan.view.record(name).is_none() {
         // Another request may be creating the node in another letter case.
         plan.require_none_added(|set| (set.namespace, set.node) = (key.namespace.clone(), Some(key.id.to_string())));
     }

@@ -1,17 +1,13 @@
 //! The plan of a request: its changes, with the conditions under which they are right.
 
-use quorate_consul_mapping::{
-    attributes::{Attributes, KEY, SERVICES},
-    tags,
-};
+use quorate_consul_mapping::attributes::{Attributes, KEY, SERVICES};
 use quorate_gateway::{Error, Failure as _, Reason};
 use quorate_model::{
-    FeatureLevel, InstanceKey, InstancePatch, InstanceSpec, LeaseId, Metadata, Precondition, Renewal, ResolvedInstance,
+    InstanceKey, InstancePatch, InstanceSpec, LeaseId, Metadata, Precondition, Renewal, ResolvedInstance,
 };
 use quorate_state::{AtomicBatch, Condition, InstanceSet, Mutation, Operation};
 use tokio::time::{Instant, sleep};
 
-use super::steps;
 use crate::{call::Call, mapping::view::View, refusal::Refusal};
 
 /// The length of a plan with the spec of its last instance. The rest of a log entry is for the names, leases and
@@ -93,11 +89,6 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// Whether the cluster has atomic batches, and the rules for the deadlines of checks.
-    pub(super) fn is_atomic(&self) -> bool {
-        self.view.0.feature_level() >= FeatureLevel::ATOMIC
-    }
-
     /// Reads an instance, and requires that it stays as it is.
     pub(super) fn read(&mut self, key: &InstanceKey) -> Option<ResolvedInstance> {
         let instance = self.view.0.referenced_instance(key);
@@ -144,15 +135,6 @@ impl<'a> Plan<'a> {
         self.has_room(false)
     }
 
-    /// Refuses a service that is too large for the feature level, before any step of the plan is sent.
-    pub(super) fn check_level(&self, spec: &InstanceSpec) -> Result<(), Refusal> {
-        let (required, level) = (FeatureLevel::LARGE_INSTANCES, self.view.0.feature_level());
-        if level < required && tags::is_large(spec) {
-            return Err(quorate_registry::Error::UpgradePending { required, level }.into());
-        }
-        Ok(())
-    }
-
     pub(super) fn add(&mut self, operation: Operation) {
         self.len += match &operation {
             Operation::Mutate(mutation) => mutation.encoded_len(),
@@ -186,7 +168,6 @@ impl<'a> Plan<'a> {
             )?),
             ..InstancePatch::default()
         };
-        self.check_level(&instance.spec().patched(&patch)?)?;
         self.read(instance.key());
         self.mutate(Mutation::Update {
             key: instance.key().clone(),
@@ -198,7 +179,7 @@ impl<'a> Plan<'a> {
 
     /// Renews the leases of a plan without changes, and returns whether it was such a plan. Its view may be outdated.
     pub(super) async fn commit_renewals(self) -> Result<bool, Refusal> {
-        let only_renews = self.is_atomic() && self.batch.mutations().next().is_none();
+        let only_renews = self.batch.mutations().next().is_none();
         if only_renews {
             self.commit().await?;
         }
@@ -207,8 +188,8 @@ impl<'a> Plan<'a> {
 
     /// Writes the changes, if there are any, and renews the leases. Returns whether the request is complete.
     async fn commit(self) -> Result<bool, Refusal> {
-        let (call, is_atomic) = (self.call, self.is_atomic());
         let Self {
+            call,
             batch,
             renewals,
             is_partial,
@@ -217,9 +198,7 @@ impl<'a> Plan<'a> {
         } = self;
         drop(view);
         let has_mutations = batch.mutations().next().is_some();
-        if !is_atomic {
-            steps::send(call, batch).await?;
-        } else if has_mutations {
+        if has_mutations {
             let written = call.registry().write_atomic(batch, call.admitted.next_step()).await?;
             call.admitted.wait_applied(written.header.revision).await;
         }

@@ -155,7 +155,7 @@ pub(super) async fn put(
 
 /// An override names the service, and only an operator may set the override for the new name.
 fn check_overrides(plan: &Plan<'_>, renamed: &ResolvedInstance, key: &InstanceKey, edit: &Edit) -> Result<(), Refusal> {
-    let spec = edit.to_spec(plan.call.new_incarnation(), plan.view.0.feature_level())?;
+    let spec = edit.to_spec(plan.call.new_incarnation())?;
     if !plan.view.0.escapes_override(renamed, spec, &key.service_key()) {
         return Ok(());
     }

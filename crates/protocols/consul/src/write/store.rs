@@ -3,8 +3,8 @@
 use quorate_consul_mapping::attributes::{self, Attributes, ServiceId};
 use quorate_gateway::{Error, Reason};
 use quorate_model::{
-    Availability, CheckName, CheckOutput, FeatureLevel, Incarnation, InstanceKey, Lease, LeaseId, LeaseTtl, Lifetime,
-    Owner, RemoveAfter, ResolvedInstance, Takeover, Verdict,
+    Availability, CheckName, CheckOutput, Incarnation, InstanceKey, Lease, LeaseId, LeaseTtl, Lifetime, Owner,
+    RemoveAfter, ResolvedInstance, Takeover, Verdict,
 };
 use quorate_state::{AtomicBatch, Exemption, LeaseGrant, Mutation, Operation};
 
@@ -23,12 +23,10 @@ impl Plan<'_> {
             self.read(&record);
         }
         let node_address = self.view.node(&id.node).address;
-        let mut edit = match self.read(key) {
+        Ok(match self.read(key) {
             Some(instance) => Edit::of(&instance, id, &node_address),
             None => Edit::new(id, &node_address),
-        };
-        edit.has_options = self.is_atomic();
-        Ok(edit)
+        })
     }
 
     /// A copy of a registration, which this API must have created.
@@ -49,10 +47,6 @@ impl Plan<'_> {
             }
             return Ok(());
         }
-        if !self.is_atomic() && edit.needs_options() {
-            let (required, level) = (FeatureLevel::ATOMIC, self.view.0.feature_level());
-            return Err(quorate_registry::Error::UpgradePending { required, level }.into());
-        }
         let times = LeaseTimes::needed_by(&edit.attributes);
         let live = before
             .as_ref()
@@ -60,16 +54,11 @@ impl Plan<'_> {
         let reused = live.and_then(|before| self.reusable(before, times));
         let continued = live.filter(|_| reused.is_some());
         let (incarnation, lease) = reused.unwrap_or_else(|| (self.call.new_incarnation(), None));
-        let spec = edit.to_spec(incarnation, self.view.0.feature_level())?;
-        self.check_level(&spec)?;
+        let spec = edit.to_spec(incarnation)?;
         if !self.has_room_for(&spec) || !self.has_room(times.is_some() && lease.is_none()) {
             return Ok(());
         }
         let mut unused = before.as_ref().map_or_default(|before| self.leases_of(before));
-        for timer in Timer::needed_by(key, &edit.attributes, spec.checks()) {
-            let running = self.restart_timer(&timer)?;
-            unused.retain(|other| Some(*other) != running);
-        }
         unused.retain(|other| Some(*other) != lease);
         let lifetime = self.lifetime(lease, times, (spec.holder().owner.clone(), incarnation))?;
         for check in spec.checks() {

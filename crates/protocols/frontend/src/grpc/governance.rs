@@ -10,9 +10,7 @@ use quorate_proto::{
     cluster::{self as pb, governance_server},
     request::{ListCallers, ListServiceMetrics},
 };
-use quorate_registry::{
-    CallerQuery, MissingRecords, NameSource, Observation, ServiceCaller, ServiceMetrics, WithHeader,
-};
+use quorate_registry::{CallerQuery, NameSource, Observation, ServiceCaller, ServiceMetrics, WithHeader};
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
@@ -112,19 +110,18 @@ impl governance_server::Governance for GovernanceService {
     }
 }
 
-fn observation((member, found): (MemberId, Result<Observation, MissingRecords>), now_ms: u64) -> pb::MemberObservation {
+fn observation((member, found): (MemberId, Option<Observation>), now_ms: u64) -> pb::MemberObservation {
     let state = match found {
-        Ok(_) => pb::ObservationState::Observing,
-        Err(MissingRecords::Silent) => pb::ObservationState::Silent,
-        Err(MissingRecords::Unsupported) => pb::ObservationState::Unsupported,
+        Some(_) => pb::ObservationState::Observing,
+        None => pb::ObservationState::Silent,
     };
-    let observed_ms = found.ok().map(|found| response::ms(found.duration));
+    let observed_ms = found.map(|found| response::ms(found.duration));
     pb::MemberObservation {
         member_id: member.get(),
         state: state.into(),
         observed_ms,
         since_ms: observed_ms.map(|ms| now_ms.saturating_sub(ms)),
-        dropped: found.is_ok_and(|found| found.has_dropped),
+        dropped: found.is_some_and(|found| found.has_dropped),
     }
 }
 

@@ -136,7 +136,6 @@ impl operator_server::Operator for OperatorService {
         let call = registry.list_overrides(&namespace, service.as_ref(), &page, consistency, time_left);
         let result = call.await.map_err(status)?;
         let OverridePage { overrides, now, next } = result.value;
-        // Clients before 0.3.0 cannot parse a version as a target, so versions have a list of their own.
         let [overrides, version_overrides] = [false, true].map(|is_version| {
             let listed = overrides
                 .iter()

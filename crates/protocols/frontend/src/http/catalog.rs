@@ -77,11 +77,10 @@ impl<'a> InstanceList<'a> {
                 ..query.clone()
             };
             loop {
-                let mut page: ResolveResponse = match self.rpc.ask("Registry/Resolve", &query).await {
+                let page: ResolveResponse = match self.rpc.ask("Registry/Resolve", &query).await {
                     Err(status) if Reason::of(&status) == Reason::RequestTooLarge => return Err(too_long()),
                     page => page?,
                 };
-                page.instances.iter_mut().for_each(quorate_proto::convert::merge_labels);
                 len += page.instances.iter().map(Instance::encoded_len).sum::<usize>();
                 if len > INSTANCES_LEN_MAX {
                     return Err(too_long());

@@ -112,10 +112,6 @@ function replacement(name, text, current) {
   return { name, rules, keyRules, mirrorRules };
 }
 
-/** Whether the cluster is below feature level 4. Behind a balancer, an older member may respond. @param {Problem} problem */
-const lacksConditions = ({ reason, message }) =>
-  reason === "UPGRADE_PENDING" || (reason === "INVALID_ARGUMENT" && message.startsWith("condition:"));
-
 /** Edits a role, or creates one. @param {Role} [role] */
 export function editRole(role) {
   const conflict = conflicts("role", textOf(role));
@@ -133,10 +129,8 @@ export function editRole(role) {
     try {
       await write("PUT", "roles/_", { ...request, condition });
     } catch (error) {
-      const problem = problemOf(error);
-      if (problem.reason === "STALE_GENERATION" || lacksConditions(problem)) await unchanged(name);
-      if (!lacksConditions(problem)) throw error;
-      await write("PUT", "roles/_", request);
+      if (problemOf(error).reason === "STALE_GENERATION") await unchanged(name);
+      throw error;
     }
   };
   const placeholder =

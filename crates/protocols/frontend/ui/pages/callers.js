@@ -31,7 +31,7 @@ export function observation({ members, nextPageToken }) {
 export function missingMembers(data) {
   const problems = (data?.members ?? [])
     .filter(({ sinceMs }) => sinceMs === null)
-    .map((it) => `${nameOf(it)} ${it.state === "unsupported" ? "is too old to record callers" : "does not respond"}`);
+    .map((it) => `${nameOf(it)} does not respond`);
   const text = [...new Set(problems)].join(", ");
   return text !== "" && callout("warn", h("strong", {}, "Callers may be missing:"), ` ${text}.`);
 }

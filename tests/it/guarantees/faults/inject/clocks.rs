@@ -62,11 +62,7 @@ async fn restart_in(member: &Member, environment: ProcessEnvironment) {
 
 async fn wait_until_named(member: &Member, offset: &str) {
     eventually(EFFECT_TIMEOUT, &format!("the status shows {offset}"), async || {
-        let status = member
-            .client()
-            .status_report()
-            .await
-            .map_err(|error| error.to_string())?;
+        let status = member.client().status().await.map_err(|error| error.to_string())?;
         let problems = status.value.problems;
         let has = |text| {
             problems

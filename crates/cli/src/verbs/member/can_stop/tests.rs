@@ -20,6 +20,8 @@ fn healthy(voters: u64) -> Evidence {
         members: members.collect(),
         last_log_index: LogIndex::new(50),
         changing: false,
+        names: quorate_model::MemberNames::default(),
+        details: BTreeMap::new(),
     };
     let leader = (Term::new(2), Some(id(1)));
     let passed = || Probe {
@@ -29,7 +31,6 @@ fn healthy(voters: u64) -> Evidence {
         applied_index: LogIndex::new(49),
         members_index: LogIndex::ZERO,
         faults: BTreeMap::new(),
-        has_self_test: true,
         disk_problem: None,
         link_problems: (1..=voters).map(|number| (id(number), None)).collect(),
     };

@@ -42,7 +42,7 @@ fn changes<const N: usize>(changes: [(u64, u64); N]) -> Changes {
 #[test]
 fn member_never_gets_an_address_of_another_one() {
     let mut requested = changes([(2, 3), (4, 9)]);
-    let reasons = drop_refused(&members(4), &mut requested, FeatureLevel::NEWEST);
+    let reasons = drop_refused(&members(4), &mut requested);
     assert_eq!(requested, changes([(4, 9)]));
     assert_eq!(
         reasons,
@@ -51,36 +51,20 @@ fn member_never_gets_an_address_of_another_one() {
 }
 
 #[test]
-fn address_with_an_underscore_waits_for_the_feature_level() {
-    let named = Addresses {
-        peer: "shop_db_1:7400".parse().unwrap(),
-        ..addresses(2)
-    };
-    let mut requested = Changes::from([(id(2), named)]);
-    assert_eq!(
-        drop_refused(&members(3), &mut requested.clone(), FeatureLevel::new(1)),
-        [""; 0]
-    );
-    let reasons = drop_refused(&members(3), &mut requested, FeatureLevel::ZERO);
-    assert!(reasons[0].contains("quorate upgrade finish"), "{reasons:?}");
-    assert_eq!(requested, Changes::new());
-}
-
-#[test]
 fn members_that_swapped_addresses_change_together() {
     let mut requested = changes([(1, 2), (2, 3), (3, 1)]);
-    assert_eq!(drop_refused(&members(3), &mut requested, FeatureLevel::NEWEST), [""; 0]);
+    assert_eq!(drop_refused(&members(3), &mut requested), [""; 0]);
     assert_eq!(requested, changes([(1, 2), (2, 3), (3, 1)]));
     // Without the third, none of them can.
     let mut requested = changes([(1, 2), (2, 3)]);
-    assert_eq!(drop_refused(&members(3), &mut requested, FeatureLevel::NEWEST).len(), 2);
+    assert_eq!(drop_refused(&members(3), &mut requested).len(), 2);
     assert_eq!(requested, Changes::new());
 }
 
 #[test]
 fn members_that_request_the_same_address_keep_their_own() {
     let mut requested = changes([(1, 9), (2, 9)]);
-    assert_eq!(drop_refused(&members(3), &mut requested, FeatureLevel::NEWEST).len(), 2);
+    assert_eq!(drop_refused(&members(3), &mut requested).len(), 2);
     assert_eq!(requested, Changes::new());
 }
 

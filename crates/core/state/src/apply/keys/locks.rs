@@ -1,12 +1,13 @@
 //! The rules of locks and of their strict leases. See docs/adr/0035-locks.md.
 
 use quorate_model::{
-    FeatureLevel, Lease, LeaseId, LeaseKind, Revision, Sequence,
+    Lease, LeaseId, LeaseKind, Revision, Sequence,
     keys::{
         Key, KeyEntry, KeyHolder, LockDelay, Stamp, Value,
         limits::{KEYS_PER_LEASE_MAX, LOCK_TTL_MS_MAX, LOCKS_PER_GROUP_MAX},
     },
     limits::EVENTS_PER_ENTRY_MAX,
+    old_rules,
 };
 
 use super::plan::Plan;
@@ -239,7 +240,7 @@ impl Plan {
 }
 
 fn protects_leases(state: &State) -> bool {
-    state.access().is_enforced() && state.feature_level() >= FeatureLevel::TOKEN_SHARES
+    state.access().is_enforced() && state.feature_level() >= old_rules::TOKEN_SHARES
 }
 
 /// Rejects a key that the creator of the lease may not write: it could then neither renew nor end its lease.

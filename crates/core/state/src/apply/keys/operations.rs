@@ -10,6 +10,7 @@ use quorate_model::{
         limits::{CHANGES_MAX, DEPTH_RULES_MAX, DEPTH_RULES_PER_GROUP_MAX},
     },
     limits::ROLES_MAX,
+    old_rules,
 };
 
 use super::{locks::held, plan::Plan};
@@ -225,7 +226,7 @@ impl Planner<'_> {
             }
         }
         self.plan.outcome.skipped += u32::try_from(forgotten).expect("the number of gaps is limited");
-        self.plan.outcome.deleted = (self.state.feature_level() >= FeatureLevel::UNDO).then_some(deleted);
+        self.plan.outcome.deleted = (self.state.feature_level() >= old_rules::UNDO).then_some(deleted);
         Ok(())
     }
 

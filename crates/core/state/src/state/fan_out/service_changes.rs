@@ -69,11 +69,6 @@ impl<'a> ServiceChanges<'a> {
         }
     }
 
-    /// Counts all instances as changed, so that none of them rules a failover out.
-    pub(super) fn assume_failover(&mut self) {
-        self.available = self.service.len();
-    }
-
     pub(super) fn fan_out(&self) -> usize {
         let (service, key) = (self.service, self.service.key());
         // The numbers of serving instances do not include the effects of overrides.

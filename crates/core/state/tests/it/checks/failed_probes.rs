@@ -1,5 +1,7 @@
 //! Initial results of probes that have failed in an earlier registration.
 
+use quorate_model::old_rules;
+
 use super::*;
 
 /// Registers the instance `a` with one check, and returns its health.
@@ -14,10 +16,10 @@ fn start(node: &mut Node, check: Check, initial: Option<Verdict>, port: u16, inc
 #[test]
 fn initial_result_does_not_revive_a_failed_probe_from_level_4_on() {
     for (level, initial, expected) in [
-        (FeatureLevel::FAILED_PROBES, Verdict::Passing, Health::Unknown),
-        (FeatureLevel::FAILED_PROBES, Verdict::Warning, Health::Unknown),
-        (FeatureLevel::FAILED_PROBES, Verdict::Critical, Health::Critical),
-        (FeatureLevel::ATOMIC, Verdict::Passing, Health::Passing),
+        (old_rules::FAILED_PROBES, Verdict::Passing, Health::Unknown),
+        (old_rules::FAILED_PROBES, Verdict::Warning, Health::Unknown),
+        (old_rules::FAILED_PROBES, Verdict::Critical, Health::Critical),
+        (old_rules::ATOMIC, Verdict::Passing, Health::Passing),
     ] {
         let mut node = Node::at_level(level);
         node.apply(&set_probers(&[1]));
@@ -51,8 +53,8 @@ fn failure_outlasts_a_removal_and_other_registrations_until_the_probe_passes() {
         },
     ];
     for (level, expected) in [
-        (FeatureLevel::FAILED_PROBES, Health::Unknown),
-        (FeatureLevel::ATOMIC, Health::Passing),
+        (old_rules::FAILED_PROBES, Health::Unknown),
+        (old_rules::ATOMIC, Health::Passing),
     ] {
         let mut node = Node::at_level(level);
         node.apply(&set_probers(&[1]));
@@ -80,7 +82,7 @@ fn failure_outlasts_a_removal_and_other_registrations_until_the_probe_passes() {
 
 #[test]
 fn failures_of_another_team_do_not_evict_a_failed_probe() {
-    let mut node = Node::at_level(FeatureLevel::FAILED_PROBES);
+    let mut node = Node::at_level(old_rules::FAILED_PROBES);
     node.apply(&set_role("web", &[&format!("register {}", web())]));
     start(&mut node, alive(), Some(Verdict::Critical), 80, 1);
     let failed = node.state.instance(&key("a")).expect("registered").spec().clone();
@@ -109,7 +111,7 @@ fn initial_result_applies_unless_a_probe_follows_a_critical_probe() {
         (check("alive", Probe::Reported), critical, alive()),
         (reported_check(), critical, reported_check()),
     ] {
-        let mut node = Node::at_level(FeatureLevel::FAILED_PROBES);
+        let mut node = Node::at_level(old_rules::FAILED_PROBES);
         start(&mut node, before, initial, 80, 1);
         assert_eq!(start(&mut node, after, Some(Verdict::Passing), 80, 2), Health::Passing);
     }
@@ -177,8 +179,8 @@ fn failure_follows_the_instance_id_and_the_request_within_a_team() {
     ] {
         for is_removed in [false, true] {
             for (level, expected) in [
-                (FeatureLevel::FAILED_PROBES, expected),
-                (FeatureLevel::ATOMIC, Health::Passing),
+                (old_rules::FAILED_PROBES, expected),
+                (old_rules::ATOMIC, Health::Passing),
             ] {
                 let mut node = Node::at_level(level);
                 node.apply(&set_role("web", &["register */web*"]));
@@ -196,7 +198,7 @@ fn failure_follows_the_instance_id_and_the_request_within_a_team() {
 
 #[test]
 fn failure_follows_ports_and_ids_that_change_in_turn() {
-    let mut node = Node::at_level(FeatureLevel::FAILED_PROBES);
+    let mut node = Node::at_level(old_rules::FAILED_PROBES);
     declare(&mut node, "/web/a", 80, &[alive()]);
     vote(&mut node, "a", "alive", Verdict::Critical);
     for (name, port) in [("/web/a", 81), ("/web/b", 81), ("/web/b", 82), ("/web/c", 82)] {
@@ -210,7 +212,7 @@ fn failure_follows_ports_and_ids_that_change_in_turn() {
 
 #[test]
 fn instance_that_is_created_or_moved_while_critical_has_a_failed_request() {
-    let mut node = Node::at_level(FeatureLevel::FAILED_PROBES);
+    let mut node = Node::at_level(old_rules::FAILED_PROBES);
     for (name, port) in [("/web/b", 80), ("/web/c", 81)] {
         start(&mut node, alive(), Some(Verdict::Critical), port, 1);
         assert_eq!(declare(&mut node, name, port, &[alive()]), [Health::Unknown], "{port}");
@@ -219,7 +221,7 @@ fn instance_that_is_created_or_moved_while_critical_has_a_failed_request() {
 
 #[test]
 fn healthy_instance_can_rename_a_probe_that_has_failed_for_another_instance() {
-    let mut node = Node::at_level(FeatureLevel::FAILED_PROBES);
+    let mut node = Node::at_level(old_rules::FAILED_PROBES);
     for name in ["/web/a", "/web/b"] {
         declare(&mut node, name, 80, &[alive()]);
     }
@@ -232,7 +234,7 @@ fn healthy_instance_can_rename_a_probe_that_has_failed_for_another_instance() {
 
 #[test]
 fn removal_of_the_failed_probe_does_not_end_the_failure_of_the_instance() {
-    let mut node = Node::at_level(FeatureLevel::FAILED_PROBES);
+    let mut node = Node::at_level(old_rules::FAILED_PROBES);
     declare(&mut node, "/web/a", 80, &[alive(), grpc()]);
     vote(&mut node, "a", "alive", Verdict::Critical);
     assert_eq!(declare(&mut node, "/web/a", 80, &[grpc()]), [Health::Passing]);
@@ -247,7 +249,7 @@ fn removal_of_the_failed_probe_does_not_end_the_failure_of_the_instance() {
 
 #[test]
 fn success_under_a_new_name_ends_the_failure() {
-    let mut node = Node::at_level(FeatureLevel::FAILED_PROBES);
+    let mut node = Node::at_level(old_rules::FAILED_PROBES);
     declare(&mut node, "/web/a", 80, &[alive()]);
     vote(&mut node, "a", "alive", Verdict::Critical);
     declare(&mut node, "/web/a", 80, &[check("other", Probe::Tcp)]);
@@ -258,7 +260,7 @@ fn success_under_a_new_name_ends_the_failure() {
 
 #[test]
 fn healthy_probe_neither_shares_nor_ends_the_failure_of_another_probe() {
-    let (mut node, both) = (Node::at_level(FeatureLevel::FAILED_PROBES), [alive(), grpc()]);
+    let (mut node, both) = (Node::at_level(old_rules::FAILED_PROBES), [alive(), grpc()]);
     declare(&mut node, "/web/a", 80, &both);
     vote(&mut node, "a", "alive", Verdict::Critical);
     assert_eq!(
@@ -279,7 +281,7 @@ fn healthy_probe_neither_shares_nor_ends_the_failure_of_another_probe() {
 
 #[test]
 fn only_the_first_two_failed_probes_of_an_instance_get_records() {
-    let mut node = Node::at_level(FeatureLevel::FAILED_PROBES);
+    let mut node = Node::at_level(old_rules::FAILED_PROBES);
     let checks = ["x", "y", "z"].map(|name| {
         let service = Some(name.parse().expect("valid"));
         check(name, Probe::Grpc(quorate_model::GrpcProbe { service, tls: None }))
@@ -302,7 +304,7 @@ fn team_consists_of_the_roles_with_a_matching_pattern() {
         .flat_map(|it| [(*it).to_owned(), format!("{it}*")])
         .chain(["*".into()])
         .collect();
-    let mut node = Node::at_level(FeatureLevel::FAILED_PROBES);
+    let mut node = Node::at_level(old_rules::FAILED_PROBES);
     let rule = |number: usize| format!("register {}/{}", parts[number % 13], parts[number / 13 % 13]);
     for step in 0..400 {
         node.apply(&set_role(

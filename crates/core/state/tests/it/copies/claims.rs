@@ -2,9 +2,9 @@
 
 use proptest::prelude::*;
 use quorate_model::{
-    Availability, ClusterId, Epoch, FeatureLevel, LogTime, Origin,
+    Availability, ClusterId, Epoch, LogTime, Origin,
     claim::{ClaimAction, ClaimRequest, ClaimRole, DEMOTE_AFTER_MS},
-    limits,
+    limits, old_rules,
 };
 use quorate_state::{Command, CopyWrite, CopyWriter, EntryPosition, Outcome, Rejection};
 
@@ -55,7 +55,7 @@ fn lapse_claim(node: &mut Node) {
 
 /// A local instance, and a copy that the process 1 has written from the source 7.
 fn mirrored() -> Node {
-    let mut node = Node::at_level(FeatureLevel::CLAIMS);
+    let mut node = Node::at_level(old_rules::CLAIMS);
     node.apply(&register("a", spec(parts(80))));
     assert_eq!(claim(&mut node, 1, 7, ClaimAction::Take), ClaimRole::Holder);
     node.apply(&write_as(1, 80));
@@ -153,7 +153,7 @@ fn claims_need_level_4() {
         Command::WriteCopies(claiming(&request(1, 7, ClaimAction::Take)).into()),
     ] {
         assert!(is_invalid(
-            &Node::at_level(FeatureLevel::MIRRORS).apply_unchanged(&command)
+            &Node::at_level(old_rules::MIRRORS).apply_unchanged(&command)
         ));
     }
 }
@@ -164,7 +164,7 @@ fn no_copy_counts_for_a_drain_from_level_4_on() {
         set_availability("a", Availability::Draining, None),
         set_override(disable_target("a"), 0),
     ] {
-        let [mut old, mut new] = [FeatureLevel::MIRRORS, FeatureLevel::CLAIMS].map(|level| {
+        let [mut old, mut new] = [old_rules::MIRRORS, old_rules::CLAIMS].map(|level| {
             let mut node = Node::at_level(level);
             node.apply(&register("a", spec(parts(80))));
             node.apply(&write("old", false, &[("old.a", 80)]));

@@ -1,6 +1,6 @@
 //! The commands, outcomes and objects of the Consul API, which were added with feature level 3.
 
-use quorate_model::{FeatureLevel, LeaseId, Revision, keys::ConsulSessionId};
+use quorate_model::{LeaseId, Revision, keys::ConsulSessionId, old_rules};
 use quorate_state::{
     Command, ConsulEntry, ConsulSession, Content, KeyVerb, Limit, Outcome, Rejection, Verb, VerbFailure, VerbOutcome,
     snapshot::{Encoder, RaftMeta},
@@ -94,7 +94,7 @@ pub(super) fn outcomes() -> Vec<Outcome> {
 
 /// Sessions with their keys, and the mark of an ephemeral key.
 pub(super) fn snapshot() -> Vec<bytes::Bytes> {
-    let mut node = Node::at_level(FeatureLevel::KEYS);
+    let mut node = Node::at_level(old_rules::KEYS);
     let id = |nonce, lease| ConsulSessionId::new(nonce, LeaseId::new(lease));
     for command in [
         register_checked(),

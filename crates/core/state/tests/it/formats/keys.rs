@@ -1,8 +1,9 @@
 //! The commands, outcomes and objects of keys, which were added with feature level 3.
 
 use quorate_model::{
-    FeatureLevel, LeaseId, Revision, StateHash,
+    LeaseId, Revision, StateHash,
     keys::{Requires, Transaction},
+    old_rules,
 };
 use quorate_state::{
     Command, KeyRejection, KeyWrite, Limit, MutationOutcome, Outcome, Rejection, Sender, TransactionOutcome,
@@ -108,12 +109,12 @@ pub(super) fn outcomes() -> Vec<Outcome> {
 
 /// All objects but the pieces of long values.
 pub(super) fn snapshot() -> Vec<bytes::Bytes> {
-    let mut node = Node::at_level(FeatureLevel::ACCESS);
+    let mut node = Node::at_level(old_rules::ACCESS);
     node.apply_stamped(300, &set_role("backup", &["cluster-read", "read */*"]));
     node.apply(&create_token(4, &["backup"], 0));
     node.apply(&Command::RaiseFeatureLevel {
         by: LEADERSHIP,
-        level: FeatureLevel::KEYS,
+        level: old_rules::KEYS,
     });
     node.apply(&set_key_rules("all", &KEY_RULES));
     node.apply(&create_token(5, &["all"], 0));
@@ -143,7 +144,7 @@ pub(super) fn snapshot() -> Vec<bytes::Bytes> {
 /// The golden file would be too long, so this compares the hash, which covers the bytes of all objects.
 #[test]
 fn long_value_is_stored_in_pieces_of_16_kib() {
-    let mut node = Node::at_level(FeatureLevel::KEYS);
+    let mut node = Node::at_level(old_rules::KEYS);
     let before = node.state.hash();
     node.apply(&write(put(
         "a",

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 use quorate_model::{
-    Availability, FeatureLevel, MinAvailable, OverrideSpec, SettingsPatch, VersionEffect, Weight, limits,
+    Availability, MinAvailable, OverrideSpec, SettingsPatch, VersionEffect, Weight, limits, old_rules,
 };
 use quorate_state::{Command, Effect, Exemption, Limit, Outcome, Rejection};
 
@@ -116,7 +116,7 @@ fn weight_of_zero_counts_as_a_disable() {
 /// The count of a service stops at its minimum plus the items of one entry.
 #[test]
 fn full_batches_of_drains_stop_exactly_at_the_minimum_of_a_larger_service() {
-    let mut node = Node::at_level(FeatureLevel::GOVERNANCE);
+    let mut node = Node::at_level(old_rules::GOVERNANCE);
     let ids: Vec<String> = (0..2 * limits::BATCH_ITEMS_MAX)
         .map(|number| format!("i{number}"))
         .collect();
@@ -228,7 +228,7 @@ fn other_settings_keep_the_minimum_and_reset_clears_it() {
 
 #[test]
 fn number_of_minimums_is_limited() {
-    let mut node = Node::at_level(FeatureLevel::GOVERNANCE);
+    let mut node = Node::at_level(old_rules::GOVERNANCE);
     for number in 0..limits::SERVICE_SETTINGS_MAX {
         accept(&mut node, &set_minimum(&format!("s{number}"), 1));
     }

@@ -1,6 +1,6 @@
 //! Unguarded leases: guards neither count nor keep their instances.
 
-use quorate_model::{FeatureLevel, GuardCause, GuardScope, LeaseId, Liveness};
+use quorate_model::{GuardCause, GuardScope, LeaseId, Liveness, old_rules};
 use quorate_state::{Effect, Outcome, Rejection, Sender};
 
 use super::Fleet;
@@ -11,7 +11,7 @@ use crate::samples::{
 
 /// A fleet with `ordinary` instances of `web`, followed by `unguarded` ones.
 fn fleet(ordinary: usize, unguarded: usize) -> Fleet {
-    let mut fleet = Fleet::at_level(FeatureLevel::UNGUARDED_LEASES.get(), ordinary);
+    let mut fleet = Fleet::at_level(old_rules::UNGUARDED_LEASES.get(), ordinary);
     for number in 0..unguarded {
         let (name, lease) = (format!("u{number}"), fleet.node.state.revision().get() + 1);
         fleet.node.apply(&grant_unguarded(&name));
@@ -23,7 +23,7 @@ fn fleet(ordinary: usize, unguarded: usize) -> Fleet {
 
 /// A lapsed lease with an instance, and a live one with a grantor.
 pub(crate) fn populated() -> Node {
-    let mut node = Node::at_level(FeatureLevel::UNGUARDED_LEASES);
+    let mut node = Node::at_level(old_rules::UNGUARDED_LEASES);
     node.apply(&grant_unguarded("pod"));
     node.apply(&register_with_lease("a", 2));
     node.apply_stamped(300, &lapse(&[(2, 2)]));
@@ -76,7 +76,7 @@ fn guard_neither_keeps_an_unguarded_instance_nor_postpones_its_removal() {
 
 #[test]
 fn holder_gets_its_unguarded_lease_again_and_no_lease_of_another_kind() {
-    let mut node = Node::at_level(FeatureLevel::UNGUARDED_LEASES);
+    let mut node = Node::at_level(old_rules::UNGUARDED_LEASES);
     node.apply(&grant_unguarded("sync"));
     node.apply(&grant("pod", 1));
     let again = node.apply_unchanged(&grant_unguarded("sync"));
@@ -94,7 +94,7 @@ fn holder_gets_its_unguarded_lease_again_and_no_lease_of_another_kind() {
 
 #[test]
 fn unguarded_lease_is_rejected_below_its_feature_level() {
-    let outcome = Node::at_level(FeatureLevel::ACCESS).apply_unchanged(&grant_unguarded("sync"));
+    let outcome = Node::at_level(old_rules::ACCESS).apply_unchanged(&grant_unguarded("sync"));
     let needs_upgrade =
         matches!(&outcome, Outcome::Rejected(Rejection::Invalid { reason }) if reason.contains("level 3"));
     assert!(needs_upgrade, "{outcome:?}");

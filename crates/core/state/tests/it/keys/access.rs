@@ -1,6 +1,6 @@
 //! The feature level of keys, their rules in roles, and the use of strict leases by the senders of commands.
 
-use quorate_model::{FeatureLevel, LeaseId, RuleKind, keys::Author};
+use quorate_model::{LeaseId, RuleKind, keys::Author, old_rules};
 use quorate_state::{Command, Effect, Outcome, Rejection, Sender};
 
 use super::{acquire, grant_strict, key, keyed, put, set_key_rules, set_store_size, transaction, write};
@@ -17,7 +17,7 @@ const READER: u64 = 4;
 const REGISTRANT: u64 = 5;
 
 fn enforced() -> Node {
-    let mut node = Node::at_level(FeatureLevel::KEYS);
+    let mut node = Node::at_level(old_rules::KEYS);
     for (id, name, command) in [
         (APP, "app", set_key_rules("app", &["key-write default/app/*"])),
         (OTHER, "other", set_key_rules("other", &["key-write default/other/*"])),
@@ -55,7 +55,7 @@ fn users(node: &Node, lease: LeaseId) -> Vec<u64> {
 fn raise() -> Command {
     Command::RaiseFeatureLevel {
         by: LEADERSHIP,
-        level: FeatureLevel::KEYS,
+        level: old_rules::KEYS,
     }
 }
 
@@ -129,7 +129,7 @@ fn role_keeps_its_rules_for_keys_unless_the_command_sets_them() {
 
 #[test]
 fn raise_to_level_3_records_the_tokens_that_may_save_snapshots() {
-    let mut node = Node::at_level(FeatureLevel::ACCESS);
+    let mut node = Node::at_level(old_rules::ACCESS);
     node.apply(&set_role("cluster", &["cluster-read"]));
     node.apply(&set_role("services", &["read */*"]));
     let both = ["cluster", "services"];
@@ -163,7 +163,7 @@ fn commands_of_keys_are_rejected_below_level_3() {
         set_store_size(1 << 20),
         set_key_rules("app", &["key-read */*"]),
     ] {
-        let mut node = Node::at_level(FeatureLevel::ACCESS);
+        let mut node = Node::at_level(old_rules::ACCESS);
         assert_eq!(node.apply_unchanged(&command), rejected);
         node.apply(&raise());
         let (outcome, _) = node.apply(&command);

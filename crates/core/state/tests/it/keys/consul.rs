@@ -7,9 +7,9 @@ mod sessions;
 use std::sync::Arc;
 
 use quorate_model::{
-    Check, CheckOptions, CheckOutput, Checks, FeatureLevel, LeaseId, NamespaceName, Probe, Revision, SpecParts,
-    Verdict,
+    Check, CheckOptions, CheckOutput, Checks, LeaseId, NamespaceName, Probe, Revision, SpecParts, Verdict,
     keys::{ConsulSessionId, KeyScope, LockDelay, Requires},
+    old_rules,
 };
 use quorate_state::{
     Command, ConsulCommand, ConsulSession, Content, Dependency, KeyRejection, KeyVerb, Mutation, Outcome, Rejection,
@@ -157,7 +157,7 @@ impl Store {
 
 #[test]
 fn commands_need_the_level_of_keys() {
-    let mut node = Node::at_level(FeatureLevel::ACCESS);
+    let mut node = Node::at_level(old_rules::ACCESS);
     for command in [
         write(vec![set("a", "1")], false),
         create(1, session(), 0),

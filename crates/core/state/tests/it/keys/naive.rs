@@ -8,6 +8,7 @@ use quorate_model::{
         Comment, Deletion, HistoryDepth, KeyEntry, KeyHolder, KeyName, KeyPrefix, KeyRange, KeyVersion, Operation,
         Requires, Stamp, TransactionParts, Value,
     },
+    old_rules,
 };
 use quorate_state::{Command, PastVersion, TransactionOutcome};
 
@@ -347,7 +348,7 @@ impl Change<'_> {
 
     fn rollback(&mut self, range: &KeyRange, to: Revision) -> Result<(), Refusal> {
         (to < self.stamp.revision).then_some(()).ok_or("invalid")?;
-        let is_level_4 = self.before.level >= FeatureLevel::UNDO;
+        let is_level_4 = self.before.level >= old_rules::UNDO;
         let mut deleted = self.outcome.deleted.unwrap_or(0);
         for name in names().filter(|name| range.contains(name)) {
             if self.after.holder(&name).is_some() {
@@ -450,7 +451,7 @@ impl Change<'_> {
             }
             let lasting = new.filter(|entry| !entry.is_ephemeral());
             if old.filter(|entry| !entry.is_ephemeral()) != lasting.as_ref() {
-                let is_forgotten = after.level >= FeatureLevel::UNDO && lasting.is_none() && after.depth_of(&name) == 0;
+                let is_forgotten = after.level >= old_rules::UNDO && lasting.is_none() && after.depth_of(&name) == 0;
                 let versions = after.versions.entry(name.clone()).or_default();
                 versions.push((lasting.map_or(deletion, KeyVersion::Put), false));
                 after.trim(&name, after.depth_of(&name));

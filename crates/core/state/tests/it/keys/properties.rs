@@ -6,6 +6,7 @@ use proptest::{prelude::*, strategy::ValueTree as _, test_runner::TestRunner};
 use quorate_model::{
     FeatureLevel, NamespaceName, Revision,
     keys::{KeyScope, PackedEntry, Transaction},
+    old_rules,
 };
 use quorate_state::{Command, KeyRejection, Outcome, PastVersion, Rejection, State};
 
@@ -23,7 +24,7 @@ const NEIGHBOURS: [&str; 2] = ["aaa", "other"];
 /// States, each with the outcomes of the commands that led to it.
 pub(crate) fn states() -> impl Strategy<Value = (State, Vec<Outcome>)> {
     steps().prop_map(|steps| {
-        let mut run = Run::new(FeatureLevel::UNDO);
+        let mut run = Run::new(old_rules::UNDO);
         let outcomes = steps.iter().map(|step| run.apply(step)).collect();
         (run.store.state, outcomes)
     })
@@ -170,7 +171,7 @@ fn generated_steps_reach_all_cases() {
     let mut runner = TestRunner::deterministic();
     let mut seen = BTreeMap::<&str, usize>::new();
     for _ in 0..64 {
-        let mut run = Run::new(FeatureLevel::UNDO);
+        let mut run = Run::new(old_rules::UNDO);
         for step in steps().new_tree(&mut runner).unwrap().current() {
             let outcome = run.apply(&step);
             let (state, has_changed) = (&run.store.state, !run.store.changes.is_empty());

@@ -6,6 +6,7 @@ use quorate_model::{
         Comment, GrowthByQuota, KeyScope, Operation, Value,
         limits::{CHANGES_MAX, HISTORY_LEN_MAX, VALUE_LEN_MAX},
     },
+    old_rules,
 };
 use quorate_state::{Command, KeyRejection, KeyWrite, QuotaLimits, Rejection, TransactionOutcome};
 
@@ -134,7 +135,7 @@ fn preview_of_an_import_has_the_result_of_its_transactions() {
 
 #[test]
 fn deletion_or_rollback_can_be_undone_only_if_its_share_of_the_history_keeps_all_values() {
-    let mut store = Store::at_level(FeatureLevel::UNDO);
+    let mut store = Store::at_level(old_rules::UNDO);
     let keeps = |store: &Store, operation| store.state.clone().can_undo(&NamespaceName::default(), &[operation]);
     let can_undo = |store: &Store, start| keeps(store, Operation::Delete(prefix(start).into()));
     let empty = store.state.revision();

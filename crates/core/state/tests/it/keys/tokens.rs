@@ -6,6 +6,7 @@ use quorate_model::{
         ConsulSessionId,
         limits::{KEYS_PER_LEASE_MAX, LOCKS_PER_GROUP_MAX},
     },
+    old_rules,
 };
 use quorate_state::{Command, ConsulSession, Counted, EndLeases, Limit, Mutation, Outcome, Rejection, State};
 
@@ -36,7 +37,7 @@ fn teams_in(state: State, level: FeatureLevel) -> Node {
 }
 
 fn teams() -> Node {
-    teams_in(State::new(), FeatureLevel::TOKEN_SHARES)
+    teams_in(State::new(), old_rules::TOKEN_SHARES)
 }
 
 #[track_caller]
@@ -143,7 +144,7 @@ fn ended_sessions_delay_their_keys_and_registrations_end_only_on_request() {
 
 #[test]
 fn token_at_its_limit_of_leases_still_reports_checks_and_repeats_registrations() {
-    let mut node = teams_in(State::with_leases_max(2), FeatureLevel::TOKEN_SHARES);
+    let mut node = teams_in(State::with_leases_max(2), old_rules::TOKEN_SHARES);
     node.apply_from(bearer(A), &register_checked());
     granted(&mut node, A, &grant("pod", 1));
     for command in [grant("pod", 2), grant_strict(1, 0), register_with_ttl("b", 10_000)] {
@@ -198,10 +199,7 @@ fn each_way_to_break_a_lock_needs_all_keys_of_its_lease_from_level_4_on() {
         let (mut node, command) = (teams(), write(breaking));
         let lease = holding(&mut node, B, &["b/leader", "shared/x"]);
         assert_eq!(refusal(&mut node, A, &command), Rejection::ForeignKeys { lease });
-        for (level, other_key) in [
-            (FeatureLevel::TOKEN_SHARES, "shared/y"),
-            (FeatureLevel::KEYS, "b/leader"),
-        ] {
+        for (level, other_key) in [(old_rules::TOKEN_SHARES, "shared/y"), (old_rules::KEYS, "b/leader")] {
             let mut node = teams_in(State::new(), level);
             let lease = holding(&mut node, B, &[other_key, "shared/x"]);
             transacted(node.apply_from(bearer(A), &command)).unwrap();
@@ -212,7 +210,7 @@ fn each_way_to_break_a_lock_needs_all_keys_of_its_lease_from_level_4_on() {
 
 #[test]
 fn no_token_adds_a_key_that_the_creator_of_a_lease_may_not_write() {
-    for created_at in [FeatureLevel::KEYS, FeatureLevel::TOKEN_SHARES] {
+    for created_at in [old_rules::KEYS, old_rules::TOKEN_SHARES] {
         let mut node = teams_in(State::new(), created_at);
         let native = holding(&mut node, B, &["shared/x"]);
         let id = ConsulSessionId::new(9, granted(&mut node, B, &create(9, session(), 0)));
@@ -220,7 +218,7 @@ fn no_token_adds_a_key_that_the_creator_of_a_lease_may_not_write() {
         node.apply_from(bearer(B), &lock("shared/y"));
         node.apply(&Command::RaiseFeatureLevel {
             by: LEADERSHIP,
-            level: FeatureLevel::TOKEN_SHARES,
+            level: old_rules::TOKEN_SHARES,
         });
         for (command, lease) in [(write(acquire("a/x", native)), native), (lock("a/x"), id.lease())] {
             assert_eq!(refusal(&mut node, A, &command), Rejection::BeyondGrantor { lease });

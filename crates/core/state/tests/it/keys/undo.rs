@@ -1,11 +1,12 @@
 //! Rollbacks beside locks and busy neighbours, and their previews.
 
 use quorate_model::{
-    FeatureLevel, NamespaceName, Revision,
+    NamespaceName, Revision,
     keys::{
         KeyScope, Transaction, Value,
         limits::{DELETIONS_MAX, DEPTH_RULES_PER_GROUP_MAX, HISTORY_LEN_MAX, VALUE_LEN_MAX},
     },
+    old_rules,
 };
 use quorate_state::{Command, QuotaLimits, RollbackPreview};
 
@@ -61,7 +62,7 @@ fn released_and_deleted_locks_block_a_rollback_only_below_level_4() {
     assert_eq!(store.reject(rollback("shop/", good)), gone("shop/deleted"));
     store.apply(&Command::RaiseFeatureLevel {
         by: LEADERSHIP,
-        level: FeatureLevel::UNDO,
+        level: old_rules::UNDO,
     });
     store.verify();
     assert_eq!(store.run(rollback("shop/", good)).skipped, 2);
@@ -78,7 +79,7 @@ fn released_and_deleted_locks_block_a_rollback_only_below_level_4() {
 
 #[test]
 fn rollback_leaves_the_holders_of_a_semaphore_unchanged() {
-    let mut store = Store::at_level(FeatureLevel::UNDO);
+    let mut store = Store::at_level(old_rules::UNDO);
     let holders = |text: &str| transaction().put_with_flags(name("shop/.lock"), value(text), SEMAPHORE_FLAGS);
     let before = store.run(holders("none")).revision;
     for number in 0..12 {
@@ -90,7 +91,7 @@ fn rollback_leaves_the_holders_of_a_semaphore_unchanged() {
 
 #[test]
 fn deleted_keys_without_history_leave_a_limited_trace_that_affects_no_other_prefix() {
-    let mut store = Store::at_level(FeatureLevel::UNDO);
+    let mut store = Store::at_level(old_rules::UNDO);
     store.run(transaction().set_history_depth(prefix("a"), Some(depth(0))));
     let good = store.put("b/k", "good");
     let first = churn(&mut store, "a", 6_000, 0);
@@ -118,7 +119,7 @@ fn deleted_keys_without_history_leave_a_limited_trace_that_affects_no_other_pref
 #[ignore = "long: routes"]
 fn deletions_of_invented_prefixes_and_of_locks_end_no_other_undo() {
     for (start, flags) in [("a", 0), ("b/locks/", LOCK_FLAGS)] {
-        let mut store = Store::at_level(FeatureLevel::UNDO);
+        let mut store = Store::at_level(old_rules::UNDO);
         let good = store.run(put("b/1", "1").put(name("b/2"), value("2"))).revision;
         store.run(transaction().delete(prefix("b/")));
         let first = churn(&mut store, start, DELETIONS_MAX + 20_000, flags);
@@ -133,7 +134,7 @@ fn deletions_of_invented_prefixes_and_of_locks_end_no_other_undo() {
 #[test]
 #[ignore = "long: routes"]
 fn prefix_that_has_lost_deletions_is_not_rolled_back() {
-    let mut store = Store::at_level(FeatureLevel::UNDO);
+    let mut store = Store::at_level(old_rules::UNDO);
     let first = churn(&mut store, "a/", DELETIONS_MAX + 1_000, 0);
     assert_eq!(store.reject(rollback("a/0-", first)), gone("a/0-"));
     assert_eq!(store.state.preview_rollback(&scope(""), first), Err(gone("")));
@@ -142,7 +143,7 @@ fn prefix_that_has_lost_deletions_is_not_rolled_back() {
 
 #[test]
 fn history_of_invented_prefixes_and_namespaces_does_not_evict_a_larger_prefix() {
-    let mut store = Store::at_level(FeatureLevel::UNDO);
+    let mut store = Store::at_level(old_rules::UNDO);
     let long = Value::new(vec![b'x'; VALUE_LEN_MAX]).unwrap();
     for flags in 0..3 {
         store.run(transaction().put_with_flags(name("b/k"), long.clone(), flags));
@@ -162,7 +163,7 @@ fn history_of_invented_prefixes_and_namespaces_does_not_evict_a_larger_prefix() 
 
 #[test]
 fn prefixes_share_a_limit_by_chance_only_below_level_4() {
-    let refusals = [FeatureLevel::KEYS, FeatureLevel::UNDO].map(|level| {
+    let refusals = [old_rules::KEYS, old_rules::UNDO].map(|level| {
         let mut store = Store::at_level(level);
         let set = |text: &str| transaction().set_history_depth(prefix(text), Some(depth(1)));
         for number in 0..DEPTH_RULES_PER_GROUP_MAX {
@@ -175,7 +176,7 @@ fn prefixes_share_a_limit_by_chance_only_below_level_4() {
 
 #[test]
 fn preview_lists_the_changes_that_the_rollback_and_its_repetition_count() {
-    let mut store = Store::at_level(FeatureLevel::UNDO);
+    let mut store = Store::at_level(old_rules::UNDO);
     let lease = store.lease(0);
     let good = store
         .run(put("shop/pool", "20").put(name("shop/same"), value("")))
@@ -203,7 +204,7 @@ fn preview_lists_the_changes_that_the_rollback_and_its_repetition_count() {
 
 #[test]
 fn rollback_of_a_prefix_keeps_values_without_history_from_level_4_on() {
-    for (level, expected) in [(FeatureLevel::KEYS, (1, 0)), (FeatureLevel::UNDO, (0, 1))] {
+    for (level, expected) in [(old_rules::KEYS, (1, 0)), (old_rules::UNDO, (0, 1))] {
         let mut store = Store::at_level(level);
         let before = store.put("a", "1");
         store.put("vault/new", "secret");
@@ -214,7 +215,7 @@ fn rollback_of_a_prefix_keeps_values_without_history_from_level_4_on() {
 
 #[test]
 fn lock_on_a_configuration_does_not_hide_its_lost_version() {
-    let mut store = Store::at_level(FeatureLevel::UNDO);
+    let mut store = Store::at_level(old_rules::UNDO);
     let lease = store.lease(0);
     let good = store.put("shop/pool", "good");
     for number in 0..12 {
@@ -229,7 +230,7 @@ fn lock_on_a_configuration_does_not_hide_its_lost_version() {
 
 #[test]
 fn preview_counts_the_neighbours_of_a_key() {
-    let mut store = Store::at_level(FeatureLevel::UNDO);
+    let mut store = Store::at_level(old_rules::UNDO);
     let good = store.put("app", "1");
     store.run(put("app", "2").put(name("apple/a"), value("")));
     assert_eq!(store.state.preview_rollback(&scope("app"), good).unwrap().neighbours, 1);
@@ -237,7 +238,7 @@ fn preview_counts_the_neighbours_of_a_key() {
 
 #[test]
 fn flood_over_many_prefixes_evicts_only_the_history_of_its_team() {
-    let mut store = Store::at_level(FeatureLevel::UNDO);
+    let mut store = Store::at_level(old_rules::UNDO);
     let long = Value::new(vec![b'x'; VALUE_LEN_MAX]).unwrap();
     let replace = |store: &mut Store, key: &str| {
         store.run(transaction().put(name(key), long.clone()));
@@ -272,7 +273,7 @@ fn flood_over_many_prefixes_evicts_only_the_history_of_its_team() {
 #[test]
 #[ignore = "long: routes"]
 fn flood_over_many_prefixes_forgets_only_the_deletions_of_its_team() {
-    let mut store = Store::at_level(FeatureLevel::UNDO);
+    let mut store = Store::at_level(old_rules::UNDO);
     store.apply(&set_key_rules("a", &["key-write default/a*"]));
     let good = churn(&mut store, "b/", DELETIONS_MAX / 10, 0);
     churn(&mut store, "a", DELETIONS_MAX, 0);
@@ -284,7 +285,7 @@ fn flood_over_many_prefixes_forgets_only_the_deletions_of_its_team() {
 #[test]
 fn teams_below_one_top_level_prefix_share_its_history_only_below_level_4() {
     let long = Value::new(vec![b'x'; VALUE_LEN_MAX]).unwrap();
-    for (level, expected) in [(FeatureLevel::KEYS, "gone"), (FeatureLevel::UNDO, "1")] {
+    for (level, expected) in [(old_rules::KEYS, "gone"), (old_rules::UNDO, "1")] {
         let mut store = Store::at_level(level);
         let good = store.put("config/prod/b/k", "1");
         store.put("config/prod/b/k", "2");
@@ -314,7 +315,7 @@ fn history_is_grouped_as_in_a_snapshot_after_each_change_of_the_teams() {
         set_key_rules("a", &["key-write default/c/a/*"]),
         Command::RaiseFeatureLevel {
             by: LEADERSHIP,
-            level: FeatureLevel::UNDO,
+            level: old_rules::UNDO,
         },
         set_key_rules("b", &["key-write default/c/a*", "key-write default/c/a/k"]),
         set_key_rules("w", &["key-write */c/a/*", "key-write def*/c*", "key-write */c"]),
@@ -339,7 +340,7 @@ fn history_is_grouped_as_in_a_snapshot_after_each_change_of_the_teams() {
 #[test]
 #[ignore = "long: routes"]
 fn flood_below_a_shared_top_level_prefix_forgets_only_the_deletions_of_its_team() {
-    let mut store = Store::at_level(FeatureLevel::UNDO);
+    let mut store = Store::at_level(old_rules::UNDO);
     let good = churn(&mut store, "config/b/", 1_000, 0);
     store.apply(&set_key_rules("a", &["key-write default/config/a/*"]));
     store.apply(&set_key_rules("b", &["key-write default/config/b/*"]));
@@ -353,7 +354,7 @@ fn flood_below_a_shared_top_level_prefix_forgets_only_the_deletions_of_its_team(
 
 #[test]
 fn flood_across_namespaces_evicts_only_the_history_of_its_team() {
-    let mut store = Store::at_level(FeatureLevel::UNDO);
+    let mut store = Store::at_level(old_rules::UNDO);
     let long = Value::new(vec![b'x'; VALUE_LEN_MAX]).unwrap();
     let replace = |store: &mut Store, namespace: &str, key: &str| {
         let empty = Transaction::new(namespace.parse().unwrap());
@@ -388,7 +389,7 @@ fn flood_across_namespaces_evicts_only_the_history_of_its_team() {
 #[test]
 #[ignore = "long: routes"]
 fn flood_with_a_wildcard_namespace_forgets_only_the_deletions_of_its_team() {
-    let mut store = Store::at_level(FeatureLevel::UNDO);
+    let mut store = Store::at_level(old_rules::UNDO);
     let good = churn(&mut store, "config/b/", 1_000, 0);
     store.apply(&set_key_rules("a", &["key-write */config/a/*"]));
     store.apply(&set_key_rules("b", &["key-write */config/b/*"]));
@@ -400,7 +401,7 @@ fn flood_with_a_wildcard_namespace_forgets_only_the_deletions_of_its_team() {
 
 #[test]
 fn gap_outlasts_the_wildcard_rule_of_its_key() {
-    let mut store = Store::at_level(FeatureLevel::UNDO);
+    let mut store = Store::at_level(old_rules::UNDO);
     store.apply(&set_key_rules("a", &["key-write */vault/a/*"]));
     let before = store.put("vault/a/k", "secret");
     let deleted = store.run(transaction().delete(name("vault/a/k"))).revision;
@@ -417,7 +418,7 @@ fn gap_outlasts_the_wildcard_rule_of_its_key() {
 #[ignore = "long: routes"]
 fn overfull_history_keeps_the_versions_of_another_team_from_level_4_on() {
     let long = Value::new(vec![b'x'; VALUE_LEN_MAX]).unwrap();
-    for (level, expected) in [(FeatureLevel::KEYS, Err(gone("b/9"))), (FeatureLevel::UNDO, Ok(1))] {
+    for (level, expected) in [(old_rules::KEYS, Err(gone("b/9"))), (old_rules::UNDO, Ok(1))] {
         let mut store = Store::at_level(level);
         // These versions are dropped first, and use up the work of two entries.
         store.fill("a/small/", 10_000);
@@ -443,7 +444,7 @@ fn overfull_history_keeps_the_versions_of_another_team_from_level_4_on() {
 
 #[test]
 fn merged_gaps_of_many_small_teams_cover_no_neighbour() {
-    let mut store = Store::at_level(FeatureLevel::UNDO);
+    let mut store = Store::at_level(old_rules::UNDO);
     // Each team has one gap, and together they are the heaviest branch at each fork.
     let mut keys = Vec::new();
     for team in 'a'..='i' {

@@ -2,7 +2,7 @@
 
 use quorate_model::{
     Check, CheckOutput, Checks, FeatureLevel, Health, LeaseId, LeaseTtl, Lifetime, Probe, RemoveAfter, Revision,
-    SpecParts, Verdict,
+    SpecParts, Verdict, old_rules,
 };
 use quorate_state::{AtomicBatch, Command, LeaseGrant, Mutation, Operation, Takeover};
 
@@ -77,7 +77,7 @@ fn to_deny(node: &Node, incarnation: u64) -> Vec<(LeaseId, Revision)> {
 
 #[test]
 fn check_is_critical_only_from_the_denial_to_the_revival() {
-    let (mut node, lease) = warning(FeatureLevel::TOKEN_SHARES);
+    let (mut node, lease) = warning(old_rules::TOKEN_SHARES);
     assert_eq!(to_deny(&node, 1), []);
     node.apply(&set_role("web", &["register default/other"]));
     node.apply(&revoke_token(1));
@@ -101,7 +101,7 @@ fn check_is_critical_only_from_the_denial_to_the_revival() {
 
 #[test]
 fn report_after_a_denial_outlasts_the_revival() {
-    let (mut node, lease) = warning(FeatureLevel::TOKEN_SHARES);
+    let (mut node, lease) = warning(old_rules::TOKEN_SHARES);
     let (denial, revival) = let_lapse(&mut node, lease);
     for command in [denial, report(Verdict::Critical), revival] {
         node.apply(&command);
@@ -111,12 +111,12 @@ fn report_after_a_denial_outlasts_the_revival() {
 
 #[test]
 fn denial_needs_level_4_and_applies_to_earlier_leases() {
-    let (mut node, lease) = warning(FeatureLevel::KEYS);
+    let (mut node, lease) = warning(old_rules::KEYS);
     let (denial, _) = let_lapse(&mut node, lease);
     node.apply_unchanged(&denial);
     node.apply(&Command::RaiseFeatureLevel {
         by: crate::samples::LEADERSHIP,
-        level: FeatureLevel::TOKEN_SHARES,
+        level: old_rules::TOKEN_SHARES,
     });
     node.apply(&denial);
     assert_eq!(health(&node), Health::Critical);
@@ -124,11 +124,11 @@ fn denial_needs_level_4_and_applies_to_earlier_leases() {
 
 #[test]
 fn abandoned_lease_keeps_its_results_until_a_lapse_that_no_guard_covers() {
-    for level in [FeatureLevel::KEYS, FeatureLevel::TOKEN_SHARES] {
+    for level in [old_rules::KEYS, old_rules::TOKEN_SHARES] {
         let (mut node, lease) = warning(level);
         node.apply(&Command::RaiseFeatureLevel {
             by: crate::samples::LEADERSHIP,
-            level: FeatureLevel::TOKEN_SHARES,
+            level: old_rules::TOKEN_SHARES,
         });
         node.apply(&raise_guard(web_scope(), 60_000));
         let incarnation = 1_u64.try_into().expect("valid");
@@ -152,7 +152,7 @@ fn abandoned_lease_keeps_its_results_until_a_lapse_that_no_guard_covers() {
 
 #[test]
 fn repeated_grant_restores_the_guard_until_the_next_stop() {
-    let (mut node, lease) = warning(FeatureLevel::TOKEN_SHARES);
+    let (mut node, lease) = warning(old_rules::TOKEN_SHARES);
     node.apply(&raise_guard(web_scope(), 60_000));
     node.apply(&abandon(lease));
     node.apply(&create_token(2, &["web"], 0));
@@ -165,7 +165,7 @@ fn repeated_grant_restores_the_guard_until_the_next_stop() {
 
 #[test]
 fn lease_of_a_registration_is_found_by_its_id_and_holder() {
-    let (mut node, _) = warning(FeatureLevel::TOKEN_SHARES);
+    let (mut node, _) = warning(old_rules::TOKEN_SHARES);
     let registered = node.state.instance(&key("a")).expect("registered").spec().clone();
     node.apply(&Command::Mutate(Mutation::Register {
         key: key("a"),
@@ -186,7 +186,7 @@ fn lease_of_a_registration_is_found_by_its_id_and_holder() {
 
 #[test]
 fn batch_revives_a_denied_lease_only_if_its_token_may_use_it() {
-    let (mut node, lease) = warning(FeatureLevel::TOKEN_SHARES);
+    let (mut node, lease) = warning(old_rules::TOKEN_SHARES);
     node.apply(&set_role("other", &["register default/other"]));
     node.apply(&create_token(2, &["other"], 0));
     let (denial, _) = let_lapse(&mut node, lease);
@@ -229,7 +229,7 @@ fn grant_to_owner(owner: Option<&str>, incarnation: u64, hash: u64) -> Command {
 
 #[test]
 fn stored_hash_is_replaced_only_by_a_token_that_may_use_the_lease() {
-    let (mut node, lease) = warning(FeatureLevel::TOKEN_SHARES);
+    let (mut node, lease) = warning(old_rules::TOKEN_SHARES);
     node.apply(&set_role("other", &["register default/other"]));
     node.apply(&create_token(2, &["other"], 0));
     let_lapse(&mut node, lease);
@@ -253,7 +253,7 @@ fn stored_hash_is_replaced_only_by_a_token_that_may_use_the_lease() {
 
 #[test]
 fn only_leases_with_the_same_owner_and_hash_count_towards_the_limit_of_a_secret() {
-    let (mut node, lease) = warning(FeatureLevel::TOKEN_SHARES);
+    let (mut node, lease) = warning(old_rules::TOKEN_SHARES);
     node.apply_from(bearer(1), &grant_with_secret(1, 7));
     let_lapse(&mut node, lease);
     for (owner, hash, expected) in [(None, 8, 1), (Some("clone"), 7, 1), (None, 7, 0)] {
@@ -266,13 +266,13 @@ fn only_leases_with_the_same_owner_and_hash_count_towards_the_limit_of_a_secret(
 
 #[test]
 fn stored_hash_needs_level_4() {
-    let (mut node, _) = warning(FeatureLevel::SENDERS);
+    let (mut node, _) = warning(old_rules::SENDERS);
     node.apply_unchanged(&grant_with_secret(1, 7));
 }
 
 #[test]
 fn leases_of_a_stored_hash_are_examined_one_by_one() {
-    let (mut node, lease) = warning(FeatureLevel::TOKEN_SHARES);
+    let (mut node, lease) = warning(old_rules::TOKEN_SHARES);
     for incarnation in [1, 2] {
         node.apply_from(bearer(1), &grant_with_secret(incarnation, 7));
     }
@@ -294,12 +294,12 @@ fn leases_of_a_stored_hash_are_examined_one_by_one() {
 
 #[test]
 fn earlier_lease_gets_the_hash_after_the_level_is_raised() {
-    let (mut node, lease) = warning(FeatureLevel::SENDERS);
+    let (mut node, lease) = warning(old_rules::SENDERS);
     let_lapse(&mut node, lease);
     let expected = (LeaseId::new(lease), node.state.revision());
     node.apply(&Command::RaiseFeatureLevel {
         by: crate::samples::LEADERSHIP,
-        level: FeatureLevel::TOKEN_SHARES,
+        level: old_rules::TOKEN_SHARES,
     });
     assert_eq!(to_deny(&node, 7), []);
     // A member proposes a repeated grant only while this is false.

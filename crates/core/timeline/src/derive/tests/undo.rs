@@ -155,7 +155,7 @@ fn undone_events_yield_each_earlier_resolve_and_a_snapshot_yields_the_same_recor
     for seed in 1..=8 {
         println!("seed {seed}");
         let (mut random, mut steps) = (Random(seed), Vec::new());
-        let mut state = Node::at_level(FeatureLevel::MIRRORS).state;
+        let mut state = Node::at_level(FeatureLevel::new(3)).state;
         for step in 0..250 {
             let command = if step == 30 {
                 let (by, level) = (samples::LEADERSHIP, FeatureLevel::NEWEST);

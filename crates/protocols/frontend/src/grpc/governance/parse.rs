@@ -63,7 +63,6 @@ pub(super) fn events(message: &pb::ListEventsRequest, now_ms: u64) -> Result<(Ev
         kinds: kinds(&message.kinds)?,
         address: address(&message.address).field("address")?,
         is_grouped: message.grouped,
-        may_end_early: true,
         page: PageRequest::new(message.page_size as usize, cursor),
     };
     Ok((query, Duration::from_millis(message.wait_ms)))

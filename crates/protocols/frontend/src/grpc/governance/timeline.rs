@@ -27,17 +27,9 @@ pub(super) async fn list_events(
     stopping: &CancellationToken,
 ) -> Result<pb::ListEventsResponse, Status> {
     let (query, wait) = parse::events(&message, call.registry().clock().wall_ms())?;
-    let plain = pb::ListEventsRequest {
-        namespace: message.namespace.clone(),
-        service: message.service.clone(),
-        ..pb::ListEventsRequest::default()
-    };
     let end = Instant::now() + wait;
     if query.range != EventRange::Newest {
         call.registry().catch_up_timeline(call.time_left()).await;
-    }
-    if message == plain && !message.service.is_empty() {
-        return list_plain(call, query).await;
     }
     let period_start_ms = (!message.since.is_empty()).then_some(*query.times_ms.start());
     let page = follow(call, query, end, stopping).await?;
@@ -50,36 +42,6 @@ pub(super) async fn list_events(
 async fn list(call: &Call, query: &EventQuery) -> Result<WithHeader<EventPage>, Status> {
     let page = call.registry().list_events(query, call.time_left());
     page.await.map_err(status)
-}
-
-/// Responds as version 0.3.0 does, whose clients know neither pages, nor other categories, nor the list of gaps.
-async fn list_plain(call: &Call, mut query: EventQuery) -> Result<pb::ListEventsResponse, Status> {
-    query.kinds = vec![
-        Category::Instance.as_str().to_owned(),
-        Category::Guard.as_str().to_owned(),
-    ];
-    query.may_end_early = false;
-    let mut listed = events_to_wire(list(call, &query).await?);
-    if !listed.next_page_token.is_empty()
-        && let Some(oldest) = listed.events.first()
-    {
-        (listed.since_ms, listed.dropped) = (listed.since_ms.max(oldest.at_ms), true);
-        listed.next_page_token.clear();
-    }
-    listed.events.extend(listed.gaps.iter().map(|gap| pb::ServiceEvent {
-        at_ms: gap.until_ms,
-        revision: gap.last_revision,
-        kind: pb::EventKind::Gap.into(),
-        explanation: format!(
-            "this member lacks the events from revision {} up to this one",
-            gap.first_revision
-        ),
-        action: "gap".to_owned(),
-        count: 1,
-        ..pb::ServiceEvent::default()
-    }));
-    listed.events.sort_by_key(|event| event.revision);
-    Ok(listed)
 }
 
 /// Lists a page, and waits until `end` for one that is not empty. Each scan judges the caller again.

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MapKey, MessageDescriptor, ReflectMessage as _, Value};
-use quorate_proto::{convert::merge_labels, registry::Instance};
 use serde::{Serialize, Serializer, ser::SerializeMap as _};
 
 use super::enum_word;
@@ -44,16 +43,6 @@ struct Entries<'a> {
 impl Serialize for Message<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let descriptor = self.0.descriptor();
-        // No client of the HTTP API limits the metadata and the tags that it reads.
-        if descriptor.name() == "Instance" && self.0.has_field_by_name("more_labels") {
-            let mut instance: Instance = super::convert(self.0);
-            merge_labels(&mut instance);
-            let mut whole = DynamicMessage::new(descriptor);
-            whole
-                .transcode_from(&instance)
-                .expect("both types have the same descriptor");
-            return Message(&whole).serialize(serializer);
-        }
         let mut object = serializer.serialize_map(Some(descriptor.fields().len()))?;
         for field in descriptor.fields() {
             serialize_field(self.0, &field, &mut object)?;
