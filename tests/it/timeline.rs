@@ -12,7 +12,7 @@ use std::{
 use futures::future::try_join_all;
 use quorate_client::{Client, Error};
 use quorate_tests::{
-    Cluster, Finished, Member, Release, SETTLED_WITHIN, ensure, eventually, id, parts, registration, run, run_program,
+    Cluster, Finished, Member, SETTLED_WITHIN, ensure, eventually, id, parts, registration, run,
     service,
 };
 use serde_json::{Value, json};

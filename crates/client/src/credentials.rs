@@ -3,14 +3,12 @@
 use std::{
     fmt,
     path::PathBuf,
-    sync::{
-        Mutex, PoisonError,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::atomic::{AtomicBool, Ordering},
     time::Duration,
 };
 
 use http::{HeaderMap, HeaderName, HeaderValue, header::AUTHORIZATION};
+use parking_lot::Mutex;
 use quorate_files::{display_path, read_text};
 use quorate_model::{MemberAddress, Owner};
 use tokio::time::Instant;
@@ -181,7 +179,7 @@ fn is_loopback(address: &MemberAddress) -> bool {
 
 impl TokenFile {
     fn header(&self) -> HeaderValue {
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.current.lock();
         if current.read_at.elapsed() >= READ_INTERVAL {
             current.read_at = Instant::now();
             let found = self.source.read();

@@ -7,10 +7,11 @@
 //! members have failed. It therefore has no error of its own. Each lease reports its own [`KeepAliveState`].
 
 use std::sync::{
-    Arc, Mutex, PoisonError,
+    Arc,
     atomic::{AtomicU64, Ordering},
 };
 
+use parking_lot::Mutex;
 use quorate_model::{LeaseId, Load};
 use tokio::{
     sync::{mpsc, watch},
@@ -131,7 +132,7 @@ impl LeaseKeeper {
             state: state_sender,
             pending_load: Arc::clone(&pending_load),
         });
-        let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut running = self.running.lock();
         let commands = loop {
             let commands = running
                 .get_or_insert_with(|| start(Arc::clone(rpc), self.denial.clone()))
@@ -165,7 +166,7 @@ impl LeaseKeeper {
 impl Denial {
     /// Sets the error, or clears it. Logs a new one once.
     fn set(&self, error: Option<Error>) {
-        let mut current = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.0.lock();
         if let Some(error) = error.as_ref().filter(|_| current.is_none()) {
             tracing::warn!("leases are not renewed: {error}");
         }
@@ -173,7 +174,7 @@ impl Denial {
     }
 
     fn get(&self) -> Option<Error> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock().clone()
     }
 }
 

@@ -1,7 +1,6 @@
 //! Tracks the newest revision that a client has seen, so that later reads are not older.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
+use parking_lot::{Mutex, MutexGuard};
 use quorate_model::{Epoch, Revision};
 
 /// The newest revision that a client has seen. It never decreases within an epoch.
@@ -41,7 +40,7 @@ impl RevisionTracker {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<SeenRevision>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -7,13 +7,14 @@ use std::{
     path::PathBuf,
     pin::Pin,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
 
 use async_recursion::async_recursion as boxed;
+use parking_lot::{Mutex, MutexGuard};
 use prost::Message;
 use quorate_model::{ClusterId, MemberAddress, limits};
 use quorate_net::Backoff;
@@ -432,7 +433,7 @@ impl RpcClient {
     }
 
     fn rng(&self) -> MutexGuard<'_, SmallRng> {
-        self.rng.lock().unwrap_or_else(PoisonError::into_inner)
+        self.rng.lock()
     }
 }
 

@@ -1,10 +1,11 @@
 //! Sessions: their writes take effect exactly once.
 
 use std::sync::{
-    Arc, Mutex, PoisonError,
+    Arc,
     atomic::{AtomicBool, Ordering},
 };
 
+use parking_lot::Mutex;
 use prost::Message;
 use quorate_model::{Holder, InstanceSpec, LeaseId, LeaseTtl, Load, Owner, Propagate, RemoveAfter, RequestKey};
 use quorate_proto::convert::InvalidField;
@@ -174,7 +175,7 @@ impl Session {
 
     /// Returns the state of the lease. Absent if the lease is not renewed, or not any more.
     pub fn keep_alive_state(&self) -> Option<watch::Receiver<KeepAliveState>> {
-        let lease_handle = self.shared.lease_handle.lock().unwrap_or_else(PoisonError::into_inner);
+        let lease_handle = self.shared.lease_handle.lock();
         lease_handle.as_ref().map(LeaseHandle::state)
     }
 
@@ -184,7 +185,7 @@ impl Session {
     ///
     /// Has no effect for a session that does not renew its lease: see [`Client::renew_with_loads`].
     pub fn report_load(&self, load: Load) {
-        let lease_handle = self.shared.lease_handle.lock().unwrap_or_else(PoisonError::into_inner);
+        let lease_handle = self.shared.lease_handle.lock();
         if let Some(lease_handle) = lease_handle.as_ref() {
             lease_handle.report_load(load);
         }
@@ -200,12 +201,7 @@ impl Session {
     pub async fn close(&self) -> Result<(), Error> {
         self.client.revoke_lease(self.shared.lease).await?;
         self.shared.is_lost.store(true, Ordering::Relaxed);
-        let lease_handle = self
-            .shared
-            .lease_handle
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take();
+        let lease_handle = self.shared.lease_handle.lock().take();
         drop(lease_handle);
         Ok(())
     }

@@ -1,14 +1,9 @@
 //! Mock members for tests.
 
-use std::{
-    collections::VecDeque,
-    net::TcpListener,
-    ops::ControlFlow,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{collections::VecDeque, net::TcpListener, ops::ControlFlow, sync::Arc, time::Duration};
 
 use http::{header::AUTHORIZATION, uri::Scheme};
+use parking_lot::Mutex;
 use quorate_model::{Endpoint, InstanceSpec, MemberAddress, SpecParts};
 use quorate_proto::{
     cluster::{
@@ -162,7 +157,7 @@ impl Connector for FakeTlsConnector {
 impl MockMember {
     /// Returns the number of requests so far.
     pub(crate) fn request_count(&self) -> usize {
-        self.timeouts.lock().unwrap().len()
+        self.timeouts.lock().len()
     }
 
     /// Records a change.
@@ -173,13 +168,10 @@ impl MockMember {
     /// Reacts to a request. Returns the header of the response, unless the response should be invalid.
     async fn respond(&self, metadata: &MetadataMap) -> Result<Option<ResponseHeader>, Status> {
         let timeout = metadata.get("grpc-timeout").map(|text| text.to_str().unwrap());
-        self.timeouts
-            .lock()
-            .unwrap()
-            .push(timeout.unwrap_or_default().to_owned());
-        let behavior = self.behaviors.lock().unwrap().pop_front().unwrap_or(Behavior::Respond);
+        self.timeouts.lock().push(timeout.unwrap_or_default().to_owned());
+        let behavior = self.behaviors.lock().pop_front().unwrap_or(Behavior::Respond);
         match behavior {
-            Behavior::Respond => Ok(Some(self.header.lock().unwrap().clone())),
+            Behavior::Respond => Ok(Some(self.header.lock().clone())),
             Behavior::RespondGarbage => Ok(None),
             Behavior::Refuse(reason) => Err(reason.status("no")),
             Behavior::Hang => std::future::pending().await,
@@ -229,7 +221,7 @@ impl Cluster for MockMember {
                 role: 1,
                 ready: true,
                 state_hash: "0".repeat(32),
-                members: self.members.lock().unwrap().clone(),
+                members: self.members.lock().clone(),
                 ..Default::default()
             },
             None => cluster_pb::StatusResponse::default(),
@@ -264,14 +256,14 @@ impl Cluster for MockMember {
 #[tonic::async_trait]
 impl Registry for MockMember {
     async fn register(&self, request: Request<pb::RegisterRequest>) -> Result<Response<pb::RegisterResponse>, Status> {
-        self.registrations.lock().unwrap().push(request.get_ref().clone());
+        self.registrations.lock().push(request.get_ref().clone());
         let header = self.respond(request.metadata()).await?;
         let received = request.into_inner();
         self.changed(format!("register {}", received.lease_id));
         Ok(Response::new(pb::RegisterResponse {
             header,
             // Each registration has its own generation, with space for others in between.
-            generation: 10 * self.registrations.lock().unwrap().len() as u64,
+            generation: 10 * self.registrations.lock().len() as u64,
             change: 1,
             lease_id: received.lease_id,
         }))
@@ -329,7 +321,7 @@ impl Registry for MockMember {
         request: Request<pb::GetInstanceRequest>,
     ) -> Result<Response<pb::GetInstanceResponse>, Status> {
         let header = self.respond(request.metadata()).await?;
-        match self.instance.lock().unwrap().clone() {
+        match self.instance.lock().clone() {
             Some(instance) => Ok(Response::new(pb::GetInstanceResponse {
                 header,
                 instance: Some(instance),
@@ -342,7 +334,7 @@ impl Registry for MockMember {
         &self,
         request: Request<pb::ListServicesRequest>,
     ) -> Result<Response<pb::ListServicesResponse>, Status> {
-        self.consistencies.lock().unwrap().push(request.get_ref().consistency);
+        self.consistencies.lock().push(request.get_ref().consistency);
         let header = self.respond(request.metadata()).await?;
         Ok(Response::new(pb::ListServicesResponse {
             header,
@@ -354,15 +346,9 @@ impl Registry for MockMember {
         &self,
         request: Request<pb::WriteBatchRequest>,
     ) -> Result<Response<pb::WriteBatchResponse>, Status> {
-        self.batches.lock().unwrap().push(request.get_ref().clone());
+        self.batches.lock().push(request.get_ref().clone());
         let header = self.respond(request.metadata()).await?;
-        let mut failures = self
-            .failures
-            .lock()
-            .unwrap()
-            .pop_front()
-            .unwrap_or_default()
-            .into_iter();
+        let mut failures = self.failures.lock().pop_front().unwrap_or_default().into_iter();
         let outcomes = request
             .get_ref()
             .items
@@ -397,7 +383,7 @@ impl Leases for MockMember {
     ) -> Result<Response<pb::GrantLeaseResponse>, Status> {
         let received = request.get_ref().clone();
         let lease_id = {
-            let mut incarnations = self.incarnations.lock().unwrap();
+            let mut incarnations = self.incarnations.lock();
             incarnations.push(received.incarnation);
             LEASE + incarnations.len() as u64 - 1
         };
@@ -420,9 +406,9 @@ impl Leases for MockMember {
         let (sender, stream) = mpsc::channel(8);
         let mut frames = request.into_inner();
         self.renewals.streams.send_modify(|streams| *streams += 1);
-        self.renewals.tasks.lock().unwrap().spawn(async move {
+        self.renewals.tasks.lock().spawn(async move {
             while let Ok(Some(frame)) = frames.message().await {
-                let header = header.lock().unwrap().clone();
+                let header = header.lock().clone();
                 let (results, flow) = renewals.react(&frame, &header);
                 for one in results {
                     // Fails if the client has disconnected.
@@ -457,7 +443,7 @@ impl Leases for MockMember {
 
     async fn get_lease(&self, request: Request<pb::GetLeaseRequest>) -> Result<Response<pb::GetLeaseResponse>, Status> {
         let header = self.respond(request.metadata()).await?;
-        if !*self.knows_leases.lock().unwrap() {
+        if !*self.knows_leases.lock() {
             return Err(Reason::LeaseNotFound.status("no"));
         }
         let lease = pb::Lease {
@@ -491,12 +477,7 @@ impl MockRenewals {
         frame: &pb::KeepAliveRequest,
         header: &ResponseHeader,
     ) -> (Vec<Result<pb::KeepAliveResponse, Status>>, ControlFlow<()>) {
-        let behavior = self
-            .behaviors
-            .lock()
-            .unwrap()
-            .pop_front()
-            .unwrap_or(RenewalBehavior::Live);
+        let behavior = self.behaviors.lock().pop_front().unwrap_or(RenewalBehavior::Live);
         self.frames.send_modify(|frames| frames.push(frame.lease_ids.clone()));
         self.loads.send_modify(|loads| loads.push(frame.loads.clone()));
         let response = |state, failure: &str| {
@@ -572,10 +553,10 @@ impl MockMembers {
         let mut stopping = self.stopping.subscribe();
         let (schemes, tokens) = (Arc::clone(&member.schemes), Arc::clone(&member.tokens));
         let record_request = MapRequestLayer::new(move |request: http::Request<Body>| {
-            schemes.lock().unwrap().push(request.uri().scheme().cloned());
+            schemes.lock().push(request.uri().scheme().cloned());
             let token = request.headers().get(AUTHORIZATION);
             let token = token.map(|token| token.to_str().unwrap().to_owned());
-            tokens.lock().unwrap().push(token);
+            tokens.lock().push(token);
             request
         });
         let serving = server

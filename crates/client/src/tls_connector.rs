@@ -4,9 +4,10 @@ use std::{
     fmt,
     hash::{DefaultHasher, Hash as _, Hasher as _},
     io,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
 
+use parking_lot::Mutex;
 use quorate_files::read_bytes;
 use quorate_model::MemberAddress;
 use quorate_tls::{
@@ -71,7 +72,7 @@ impl TlsConnector {
     /// Returns the settings for a new connection. Reads the files again if they have changed. They are small, and new
     /// connections are rare.
     fn loaded(&self) -> Arc<Loaded> {
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.current.lock();
         // A file that cannot be read is probably being replaced.
         let found = ContentHash::of(&self.options);
         if found.is_some() && found != current.content {

@@ -9,12 +9,13 @@
 
 use std::{
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     task::{Context, Poll},
 };
 
+use parking_lot::Mutex;
 use quorate_model::{Owner, WatchTarget};
 use quorate_proto::request::watch::ProgressInterval;
 use tokio::{
@@ -131,7 +132,7 @@ impl WatchMultiplexer {
             mirror,
             queue: Arc::clone(&queue),
         }));
-        let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut running = self.running.lock();
         let commands = loop {
             let started = running.get_or_insert_with(|| start(Arc::clone(rpc), self.options.clone()));
             let commands = started.commands.clone();

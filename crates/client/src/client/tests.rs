@@ -17,7 +17,7 @@ fn start(members: &mut MockMembers, behaviors: &[Behavior], epoch: u64, revision
 }
 
 fn set_revision(member: &MockMember, epoch: u64, revision: u64) {
-    *member.header.lock().unwrap() = ResponseHeader {
+    *member.header.lock() = ResponseHeader {
         epoch,
         revision,
         ..header(7)
@@ -26,7 +26,7 @@ fn set_revision(member: &MockMember, epoch: u64, revision: u64) {
 
 /// The consistency of the reads so far.
 fn consistencies(member: &MockMember) -> Vec<Consistency> {
-    let consistencies = member.consistencies.lock().unwrap();
+    let consistencies = member.consistencies.lock();
     let parse = |consistency: &Option<_>| quorate_proto::convert::consistency(*consistency).unwrap();
     consistencies.iter().map(parse).collect()
 }

@@ -1,7 +1,6 @@
 //! The last reported load of a lease holder.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
+use parking_lot::{Mutex, MutexGuard};
 use quorate_model::Load;
 
 /// The last reported load of a lease holder. Newer reports replace it, however many there are.
@@ -36,7 +35,7 @@ impl PendingLoad {
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -28,7 +28,7 @@ async fn open(client: &Client) -> Session {
 }
 
 fn set_behaviors(member: &MockMember, behaviors: &[RenewalBehavior]) {
-    member.renewals.behaviors.lock().unwrap().extend(behaviors);
+    member.renewals.behaviors.lock().extend(behaviors);
 }
 
 async fn wait_for_state(session: &Session, expected: KeepAliveState) {

@@ -1,7 +1,6 @@
 //! The state of a registration, and all operations on it.
 
-use std::sync::{Mutex as SyncMutex, MutexGuard, PoisonError};
-
+use parking_lot::{Mutex as SyncMutex, MutexGuard};
 use quorate_model::{
     Availability, Consistency, DrainTime, Generation, Holder, InstanceId, InstancePatch, InstanceSpec, Lifetime, Load,
     Propagate, ResolvedInstance, ServiceName, Takeover,
@@ -116,7 +115,7 @@ impl Shared {
 
     /// Returns why the registration cannot be maintained at the moment.
     pub(super) fn failure(&self) -> Option<Error> {
-        let failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let failure = self.failure.lock().clone();
         failure
             .or_else(|| self.client.lease_keeper.denial())
             .filter(|_| !self.is_terminated())
@@ -179,7 +178,7 @@ impl Shared {
     }
 
     fn load_report(&self) -> MutexGuard<'_, LoadReport> {
-        self.load_report.lock().unwrap_or_else(PoisonError::into_inner)
+        self.load_report.lock()
     }
 
     /// Replaces the current registration, and returns the previous one.
@@ -279,7 +278,7 @@ impl Shared {
             Err(RegisterError::Retryable(error)) => Some(error.clone()),
             Ok(()) | Err(RegisterError::Final(_)) => None,
         };
-        *self.failure.lock().unwrap_or_else(PoisonError::into_inner) = failure;
+        *self.failure.lock() = failure;
         if let Err(RegisterError::Final(reason)) = &outcome {
             self.set_lost(inner, reason.clone());
         }

@@ -25,7 +25,7 @@ async fn open(address: &MemberAddress) -> Registration {
 }
 
 fn set_renewals(member: &MockMember, behaviors: &[RenewalBehavior]) {
-    member.renewals.behaviors.lock().unwrap().extend(behaviors);
+    member.renewals.behaviors.lock().extend(behaviors);
 }
 
 /// The instance in the responses of a member, with this owner and generation.
@@ -71,12 +71,12 @@ async fn close_deregisters_the_instance_and_revokes_its_lease() {
     let registration = open(&address).await;
     assert_eq!(*registration.state().borrow(), registered(10, LEASE));
     {
-        let registrations = member.registrations.lock().unwrap();
+        let registrations = member.registrations.lock();
         assert_eq!(
             (registrations[0].lease_id, registrations[0].owner.as_str()),
             (LEASE, "pod-1")
         );
-        assert_eq!(registrations[0].incarnation, member.incarnations.lock().unwrap()[0]);
+        assert_eq!(registrations[0].incarnation, member.incarnations.lock()[0]);
     }
     registration
         .drain(Some(DrainTime::from_ms(500).unwrap()))
@@ -132,7 +132,7 @@ async fn instance_is_registered_again_with_its_last_content_after_lease_expiry()
             "DRAINING 20 0"
         ]
     );
-    let registrations = member.registrations.lock().unwrap();
+    let registrations = member.registrations.lock();
     assert_eq!(registrations[1].metadata["k"], "v");
     assert_eq!(registrations[1].owner, "pod-1");
     assert_eq!(registrations[1].incarnation, registrations[0].incarnation);
@@ -165,7 +165,7 @@ async fn registration_is_lost_to_a_later_owner_or_run() {
             let mut members = MockMembers::default();
             let (address, member) = members.start(&[]);
             let registration = open(&address).await;
-            *member.instance.lock().unwrap() = Some(successor.clone());
+            *member.instance.lock() = Some(successor.clone());
             set_renewals(&member, &[behavior]);
             let lost = RegistrationState::Lost { why: why.clone() };
             wait_for_state(&registration, |state| *state == lost).await;
@@ -185,7 +185,7 @@ async fn registration_is_lost_to_a_later_owner_or_run() {
 async fn write_detects_that_the_instance_was_deregistered() {
     let mut members = MockMembers::default();
     let (address, member) = members.start(&[Behavior::Respond, Behavior::Respond, Behavior::Refuse(Reason::NotFound)]);
-    *member.knows_leases.lock().unwrap() = true;
+    *member.knows_leases.lock() = true;
     let registration = open(&address).await;
     let error = registration.update(InstancePatch::default()).await.unwrap_err();
     assert_eq!(error.reason(), Some(Reason::NotFound));
@@ -197,7 +197,7 @@ async fn write_detects_that_the_instance_was_deregistered() {
 async fn late_lease_recovers_with_the_same_generation() {
     let mut members = MockMembers::default();
     let (address, member) = members.start(&[]);
-    *member.instance.lock().unwrap() = Some(instance("pod-1", 10));
+    *member.instance.lock() = Some(instance("pod-1", 10));
     set_renewals(&member, &[RenewalBehavior::Live]);
     set_renewals(&member, &[RenewalBehavior::Ignore; 8]);
     set_renewals(&member, &[RenewalBehavior::Revived]);
@@ -262,7 +262,7 @@ async fn registration_reports_denied_access_and_recovers_when_it_is_restored() {
     let frames = member.renewals.frames.borrow().len();
     assert!(frames < 20, "{frames} attempts within the TTL");
 
-    member.renewals.behaviors.lock().unwrap().clear();
+    member.renewals.behaviors.lock().clear();
     wait_for_state(&registration, |state| *state == registered(10, LEASE)).await;
     assert_eq!(registration.failure(), None);
 }
@@ -273,7 +273,7 @@ async fn denied_registration_is_repeated_after_the_lease_has_expired() {
     let (address, member) = members.start(&[]);
     let registration = open(&address).await;
     let denied = [Reason::Unauthenticated, Reason::PermissionDenied].map(Behavior::Refuse);
-    member.behaviors.lock().unwrap().extend(denied);
+    member.behaviors.lock().extend(denied);
     set_renewals(&member, &[RenewalBehavior::Unknown]);
     wait_for_state(&registration, |state| *state == registered(20, LEASE + 1)).await;
     assert_eq!(registration.failure(), None);

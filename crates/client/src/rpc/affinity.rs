@@ -3,11 +3,9 @@
 //! A large fleet would exceed the connection limits of the leader and of the first endpoint. So the streams of a client
 //! share one random member, its calls follow them, and its other connections are closed.
 
-use std::{
-    sync::{Arc, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
+use parking_lot::MutexGuard;
 use quorate_model::MemberAddress;
 use tokio::time::{Instant, sleep};
 
@@ -151,7 +149,7 @@ impl RpcClient {
     }
 
     pub(super) fn affinity(&self) -> MutexGuard<'_, Affinity> {
-        self.affinity.lock().unwrap_or_else(PoisonError::into_inner)
+        self.affinity.lock()
     }
 }
 

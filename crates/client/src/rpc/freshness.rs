@@ -3,10 +3,7 @@
 //! An isolated member keeps serving stale reads, because it cannot know whether the others have a quorum. So the client
 //! compares its staleness with theirs. All reads and streams of a member share one comparison.
 
-use std::{
-    sync::{Arc, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use quorate_model::limits::VOTERS_MAX;
 use quorate_proto::status::Reason;
@@ -125,7 +122,7 @@ impl RpcClient {
 
     /// Returns the comparison for `member`, and starts one if it is due. Returns `None` if there is no other member.
     fn comparison(&self, member: &Arc<MemberChannel>, header: Option<&Header>) -> Option<Comparison> {
-        let Comparisons { recent, tasks } = &mut *self.comparisons.lock().unwrap_or_else(PoisonError::into_inner);
+        let Comparisons { recent, tasks } = &mut *self.comparisons.lock();
         recent.retain(|comparison| comparison.started.elapsed() < RETENTION);
         let mut wait = WAIT;
         if let Some(index) = recent.iter().position(|it| Arc::ptr_eq(&it.member, member)) {

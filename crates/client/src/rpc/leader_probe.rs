@@ -3,11 +3,7 @@
 //! Silence alone does not tell a slow member from one that hangs. So a request only leaves its member early when
 //! another member reports an election.
 
-use std::{
-    future::pending,
-    sync::{Arc, PoisonError},
-    time::Duration,
-};
+use std::{future::pending, sync::Arc, time::Duration};
 
 use quorate_model::ClusterId;
 use tokio::{
@@ -95,16 +91,12 @@ impl RpcClient {
 
     /// Returns the additional channels to a load balancer.
     pub(super) fn spare_channels(&self) -> Vec<Arc<MemberChannel>> {
-        self.probes
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .spares
-            .clone()
+        self.probes.lock().spares.clone()
     }
 
     /// Starts a probe of the next member other than `stalled`, unless one has started within `interval`.
     fn probe_if_due(&self, stalled: &MemberChannel, cluster: ClusterId, interval: Duration) {
-        let probes = &mut *self.probes.lock().unwrap_or_else(PoisonError::into_inner);
+        let probes = &mut *self.probes.lock();
         if probes.last_started.is_some_and(|last| last.elapsed() < interval) {
             return;
         }

@@ -1,16 +1,10 @@
 //! The gRPC channel to one member.
 
-use std::{
-    error::Error,
-    fmt,
-    future::pending,
-    io, mem,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{error::Error, fmt, future::pending, io, mem, sync::Arc, time::Duration};
 
 use http::Uri;
 use hyper_util::rt::TokioIo;
+use parking_lot::{Mutex, MutexGuard};
 use quorate_model::{ClusterId, MemberAddress, MemberId};
 use quorate_net::BatchedWrites;
 use quorate_proto::cluster::{StatusRequest, cluster_client::ClusterClient};
@@ -138,12 +132,12 @@ impl MemberChannel {
 
     /// Returns the member that last responded at this address.
     pub(super) fn member_id(&self) -> Option<MemberId> {
-        *lock(&self.member_id)
+        *self.member_id.lock()
     }
 
     /// Records the member that responded at this address.
     pub(super) fn set_member_id(&self, id: MemberId) {
-        *lock(&self.member_id) = Some(id);
+        *self.member_id.lock() = Some(id);
     }
 
     /// Returns the time since the member last sent anything, or the maximum without a connection.
@@ -155,12 +149,12 @@ impl MemberChannel {
 
     /// Records that a request is overdue.
     pub(super) fn mark_stalled(&self) {
-        *lock(&self.stalled_at) = Some(Instant::now());
+        *self.stalled_at.lock() = Some(Instant::now());
     }
 
     /// Whether the member is silent although a request is overdue. An idle connection is not stalled.
     pub(super) fn is_stalled(&self) -> bool {
-        let stalled_at = *lock(&self.stalled_at);
+        let stalled_at = *self.stalled_at.lock();
         stalled_at.is_some_and(|at| at.elapsed().max(SILENCE_MIN) <= self.silence())
     }
 
@@ -177,15 +171,15 @@ impl MemberChannel {
 
     /// Sends further requests through the connection of `other`, a [`duplicate`](Self::duplicate).
     pub(super) fn take_connection(&self, other: &Self) {
-        let connection = mem::take(&mut *lock(&other.connection));
-        *lock(&self.connection) = connection;
-        *lock(&self.member_id) = other.member_id();
+        let connection = mem::take(&mut *other.connection.lock());
+        *self.connection.lock() = connection;
+        *self.member_id.lock() = other.member_id();
         *self.cooldown() = Cooldown::default();
     }
 
     /// Lets the next request open a new connection. Requests in flight keep the current one.
     pub(super) fn disconnect(&self) {
-        *lock(&self.connection) = Arc::default();
+        *self.connection.lock() = Arc::default();
     }
 
     /// Returns the number of open streams of renewals and watches.
@@ -195,7 +189,7 @@ impl MemberChannel {
 
     /// Disconnects if there is no stream, and no request has begun for `idle_max`.
     pub(super) fn disconnect_if_idle(&self, idle_max: Duration) {
-        let mut used_at = lock(&self.used_at);
+        let mut used_at = self.used_at.lock();
         if self.streams() == 0 && used_at.take_if(|at| at.elapsed() >= idle_max).is_some() {
             self.disconnect();
         }
@@ -210,7 +204,7 @@ impl MemberChannel {
             .active_channel(max_wait)
             .await
             .inspect_err(|_| self.mark_unresponsive())?;
-        let is_padded = len > SMALL_LEN_MAX && lock(&self.padded_at).is_none_or(|at| at.elapsed() >= QUIET_MAX);
+        let is_padded = len > SMALL_LEN_MAX && self.padded_at.lock().is_none_or(|at| at.elapsed() >= QUIET_MAX);
         if !is_padded && !connection.activity.is_quiet() {
             return Ok(());
         }
@@ -233,7 +227,7 @@ impl MemberChannel {
             // An error status is a response, too.
             Ok(_) | Err(_) => {
                 if is_padded {
-                    *lock(&self.padded_at) = Some(Instant::now());
+                    *self.padded_at.lock() = Some(Instant::now());
                 }
                 Ok(())
             }
@@ -281,7 +275,7 @@ impl MemberChannel {
     /// process that hangs. If this fails, nothing of the request has been sent.
     async fn active_channel(&self, max_wait: Duration) -> Result<ActiveChannel, Failure> {
         let limit = max_wait.min(self.factory.connect_timeout);
-        *lock(&self.used_at) = Some(Instant::now());
+        *self.used_at.lock() = Some(Instant::now());
         let connection = self.connection();
         match timeout(limit, connection.get_or_try_init(|| self.connect())).await {
             Ok(Ok(connection)) => Ok(connection.active_channel.clone()),
@@ -295,7 +289,7 @@ impl MemberChannel {
 
     /// Returns the current connection, which may still be opening.
     fn connection(&self) -> Arc<OnceCell<Connection>> {
-        let mut connection = lock(&self.connection);
+        let mut connection = self.connection.lock();
         if connection
             .get()
             .is_some_and(|connection| connection.runtime_probe.is_finished())
@@ -359,11 +353,11 @@ impl MemberChannel {
     }
 
     fn cooldown(&self) -> MutexGuard<'_, Cooldown> {
-        lock(&self.cooldown)
+        self.cooldown.lock()
     }
 
     fn cluster_lock(&self) -> MutexGuard<'_, Option<ClusterId>> {
-        lock(&self.cluster)
+        self.cluster.lock()
     }
 }
 
@@ -371,8 +365,4 @@ impl fmt::Display for MemberChannel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.address.fmt(f)
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

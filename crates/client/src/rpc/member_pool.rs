@@ -1,13 +1,8 @@
 //! The members that a client can use: the configured ones, and those discovered through the cluster.
 
-use std::{
-    collections::BTreeMap,
-    path::PathBuf,
-    ptr,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, path::PathBuf, ptr, sync::Arc, time::Duration};
 
+use parking_lot::{Mutex, MutexGuard};
 use quorate_model::{ClusterId, LogIndex, MemberAddress, MemberId, limits::MEMBERS_MAX};
 use tokio::{sync::watch, time::Instant};
 
@@ -326,7 +321,7 @@ impl MemberPool {
     }
 
     fn discovered(&self) -> MutexGuard<'_, Discovered> {
-        self.discovered.lock().unwrap_or_else(PoisonError::into_inner)
+        self.discovered.lock()
     }
 }
 

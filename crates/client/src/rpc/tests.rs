@@ -223,7 +223,7 @@ async fn remaining_time_is_sent_as_the_grpc_timeout() {
     request_status(&rpc_client([address], DEADLINE), RequestKind::Read)
         .await
         .unwrap();
-    let timeouts = member.timeouts.lock().unwrap();
+    let timeouts = member.timeouts.lock();
     let microseconds: u64 = timeouts[0].strip_suffix('u').unwrap().parse().unwrap();
     assert!((1..=3_000_000).contains(&microseconds), "{microseconds}");
 }

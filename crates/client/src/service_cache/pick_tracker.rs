@@ -1,10 +1,8 @@
 //! Tracks picks in progress, and the version of the instances that they use.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 /// Counts picks in progress by the version of the instances that they use. A version is acknowledged only when no pick
@@ -77,7 +75,7 @@ impl PickTracker {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

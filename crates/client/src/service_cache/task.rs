@@ -4,10 +4,11 @@ use std::{
     collections::{BTreeMap, VecDeque},
     convert::Infallible,
     future::poll_fn,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use quorate_model::{Generation, InstanceKey, Load, ResolvedInstance, SubscriptionId};
 use quorate_net::Backoff;
 use tokio::{
@@ -160,7 +161,7 @@ impl Shared {
     }
 
     fn current_at(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.current_at.lock().unwrap_or_else(PoisonError::into_inner)
+        self.current_at.lock()
     }
 }
 

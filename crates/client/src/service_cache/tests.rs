@@ -300,12 +300,12 @@ async fn ready_returns_each_rejection_once() {
 async fn cache_recovers_after_all_members_rejected_it() {
     let setup = setup().await;
     let watches = &setup.member.watches;
-    *watches.refuses.lock().unwrap() = Some(Reason::Unimplemented);
+    *watches.refuses.lock() = Some(Reason::Unimplemented);
     watches.close_stream(None).await;
     let mut status = setup.cache.shared.status();
     let failed = status.wait_for(|status| status.failure.is_some());
     timeout(SOON, failed).await.unwrap().unwrap();
-    *watches.refuses.lock().unwrap() = None;
+    *watches.refuses.lock() = None;
     let messages = describe(&watches.wait_for_messages(2, 2).await);
     let id = messages[1].split(' ').nth(1).unwrap().parse().unwrap();
     watches.send(id, progress(6, None)).await;

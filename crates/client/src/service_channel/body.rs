@@ -2,11 +2,12 @@
 
 use std::{
     pin::Pin,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     task::{Context, Poll},
 };
 
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
+use parking_lot::Mutex;
 use quorate_model::MemberAddress;
 use tonic::{Status, body::Body};
 
@@ -45,7 +46,7 @@ impl SharedPick {
 
 impl Drop for SharedPick {
     fn drop(&mut self) {
-        let _over = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let _over = self.0.lock().take();
     }
 }
 

@@ -3,7 +3,7 @@
 use std::{
     pin::Pin,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     task::{Context, Poll},
@@ -20,6 +20,7 @@ use hyper::{
     rt::Executor as _,
 };
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use parking_lot::Mutex;
 use quorate_model::MemberAddress;
 use tokio::{
     sync::watch,
@@ -109,13 +110,13 @@ impl PooledConnection {
     /// attempt to connect after a cooldown, so that no request has to wait for it.
     pub(super) fn is_cooling_down(&self) -> bool {
         let (has_failed, is_active) = {
-            let cooldown = lock(&self.cooldown);
+            let cooldown = self.cooldown.lock();
             (cooldown.was_started(), cooldown.is_active())
         };
         if has_failed && !is_active {
             self.current_attempt();
         }
-        let last = lock(&self.attempt);
+        let last = self.attempt.lock();
         // After a failure, only a response proves that the server works again.
         let is_connected = last.as_ref().is_some_and(ConnectAttempt::is_connected);
         is_active || has_failed && !is_connected || last.as_ref().is_some_and(ConnectAttempt::is_slow)
@@ -123,7 +124,7 @@ impl PooledConnection {
 
     /// Whether a request can be sent immediately, and is likely to succeed.
     pub(super) fn is_ready(&self) -> bool {
-        !lock(&self.cooldown).is_active() && lock(&self.attempt).as_ref().is_some_and(ConnectAttempt::is_connected)
+        !self.cooldown.lock().is_active() && self.attempt.lock().as_ref().is_some_and(ConnectAttempt::is_connected)
     }
 
     /// Returns the connection, if it is established within `max_wait`. If this fails, nothing has been sent.
@@ -143,14 +144,14 @@ impl PooledConnection {
         let in_flight = InFlightGuard::new(Arc::clone(&self));
         let response = connection.sender.try_send_request(request).await.map_err(Box::new)?;
         if !connection.has_responded.swap(true, Ordering::Relaxed) {
-            *lock(&self.cooldown) = Cooldown::default();
+            *self.cooldown.lock() = Cooldown::default();
         }
         Ok(response.map(|body| Body::new(ResponseBody::new(body, in_flight))))
     }
 
     /// Returns the result of the last attempt if it is still usable, or starts a new attempt.
     fn current_attempt(&self) -> watch::Receiver<Option<ConnectResult>> {
-        let mut last = lock(&self.attempt);
+        let mut last = self.attempt.lock();
         if let Some(attempt) = last.as_ref().filter(|attempt| attempt.is_usable()) {
             return attempt.outcome.clone();
         }
@@ -211,7 +212,7 @@ async fn connect(address: &MemberAddress, options: &ConnectOptions, cooldown: &A
 
 /// Starts a cooldown unless one is active: requests without an alternative keep trying, and must not extend it.
 fn start_cooldown(cooldown: &Mutex<Cooldown>) {
-    let mut cooldown = lock(cooldown);
+    let mut cooldown = cooldown.lock();
     if !cooldown.is_active() {
         cooldown.start();
     }
@@ -219,11 +220,6 @@ fn start_cooldown(cooldown: &Mutex<Cooldown>) {
 
 fn no_connection(address: &MemberAddress) -> String {
     format!("no connection to {address} in time")
-}
-
-/// Ignores poisoning: a panic leaves no value half-updated.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 // === impl ConnectAttempt ===

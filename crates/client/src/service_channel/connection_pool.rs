@@ -2,10 +2,11 @@
 
 use std::{
     collections::{HashMap, HashSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::Ordering},
+    sync::{Arc, atomic::Ordering},
 };
 
 use http::uri::Scheme;
+use parking_lot::{Mutex, MutexGuard};
 use quorate_model::{Filter, MemberAddress, ResolvedInstance};
 
 use super::connection::{ConnectOptions, PooledConnection};
@@ -96,6 +97,6 @@ impl ConnectionPool {
     }
 
     fn connections(&self) -> MutexGuard<'_, HashMap<MemberAddress, Arc<PooledConnection>>> {
-        self.connections.lock().unwrap_or_else(PoisonError::into_inner)
+        self.connections.lock()
     }
 }

@@ -242,7 +242,7 @@ async fn setup_with_queued_request() -> (Setup, [JoinSet<Result<(), Status>>; 2]
     setup.report_instances(std::slice::from_ref(&a)).await;
     // With the first response the channel learns the limit of the instance.
     setup.send_request().await.unwrap();
-    one.behaviors.lock().unwrap().push_back(Behavior::Hang);
+    one.behaviors.lock().push_back(Behavior::Hang);
     let hanging = setup.request_in_background();
     wait_until(|| one.request_count() == 2).await;
     let waiting = setup.request_in_background();
@@ -506,7 +506,7 @@ async fn requests_have_the_scheme_of_their_connector() {
     send_request(plain, StatusRequest {}).await.unwrap();
     send_request(secure, StatusRequest {}).await.unwrap();
     let named = |member: &MockMember| {
-        let schemes = member.schemes.lock().unwrap();
+        let schemes = member.schemes.lock();
         let prefix = schemes.iter().map(|scheme| scheme.as_ref().unwrap().to_string());
         prefix.collect::<Vec<_>>()
     };

@@ -36,7 +36,7 @@ fn options() -> SessionOptions {
 
 /// The request keys of the registrations that a member received: lease, sequence, and acknowledged sequences.
 fn keys(member: &MockMember) -> Vec<(u64, u64, u64)> {
-    let registrations = member.registrations.lock().unwrap();
+    let registrations = member.registrations.lock();
     let keys = registrations.iter().map(|request| request.key.unwrap());
     keys.map(|key| (key.lease_id, key.sequence, key.acked_below)).collect()
 }
@@ -58,7 +58,7 @@ async fn write_with_a_lost_response_is_repeated_with_the_same_key() {
     register(&session, 2).await.unwrap();
     assert_eq!(keys(&one), [(LEASE, 1, 1), (LEASE, 1, 1)]);
     assert_eq!(keys(&two), [(LEASE, 1, 1), (LEASE, 1, 1), (LEASE, 2, 2)]);
-    let (one, two) = (one.registrations.lock().unwrap(), two.registrations.lock().unwrap());
+    let (one, two) = (one.registrations.lock(), two.registrations.lock());
     assert_eq!(one[0], two[0], "the repeated request differs from the first one");
     assert_eq!((one[0].owner.as_str(), one[0].incarnation != 0), ("pod-1", true));
 }
@@ -69,7 +69,7 @@ async fn lease_request_is_repeated_with_the_same_incarnation() {
     let (first, one) = members.start(&[LOST]);
     let (second, two) = members.start(&[]);
     client(&[&first, &second]).open_session(options()).await.unwrap();
-    assert_eq!(*one.incarnations.lock().unwrap(), *two.incarnations.lock().unwrap());
+    assert_eq!(*one.incarnations.lock(), *two.incarnations.lock());
 }
 
 #[tokio::test]
@@ -115,7 +115,7 @@ async fn cancelled_write_frees_its_sequence() {
 async fn batch_with_failed_items_is_repeated_with_the_same_key() {
     let mut members = MockMembers::default();
     let (address, member) = members.start(&[]);
-    member.failures.lock().unwrap().extend([
+    member.failures.lock().extend([
         vec![None, Some(Reason::OutcomeUnknown), Some(Reason::NotFound)],
         vec![None, None, Some(Reason::NotFound)],
     ]);
@@ -125,7 +125,7 @@ async fn batch_with_failed_items_is_repeated_with_the_same_key() {
     assert_eq!(outcomes[0].as_ref().unwrap().revision.get(), 9);
     assert!(outcomes[1].is_ok(), "{outcomes:?}");
     assert_eq!(outcomes[2].as_ref().unwrap_err().reason(), Some(Reason::NotFound));
-    let batches = member.batches.lock().unwrap();
+    let batches = member.batches.lock();
     assert_eq!(batches.len(), 2);
     assert_eq!(batches[0], batches[1]);
     assert_eq!(batches[0].key.unwrap().sequence, 1);
@@ -137,7 +137,7 @@ async fn unknown_item_stays_unknown_if_the_cluster_becomes_unavailable() {
     let no = Behavior::Refuse(Reason::NoQuorum);
     let (address, member) = members.start(&[&[Behavior::Respond, Behavior::Respond][..], &[no; 100]].concat());
     let failures = vec![Some(Reason::OutcomeUnknown), Some(Reason::NoLeader), None];
-    member.failures.lock().unwrap().push_back(failures);
+    member.failures.lock().push_back(failures);
     let builder = Client::builder().endpoints([address]).discover(false);
     let client = builder.deadline(Duration::from_millis(700)).build().unwrap();
     let session = client.open_session(options()).await.unwrap();
@@ -160,7 +160,7 @@ async fn unknown_item_stays_unknown_after_failed_attempts() {
         let (address, member) = members.start(&[]);
         let attempts = [Some(Reason::OutcomeUnknown)].into_iter().chain([Some(reason); 100]);
         let failures = attempts.map(|failure| vec![failure, None]);
-        member.failures.lock().unwrap().extend(failures);
+        member.failures.lock().extend(failures);
         let builder = Client::builder().endpoints([address]).discover(false);
         let client = builder.deadline(Duration::from_millis(700)).build().unwrap();
         let session = client.open_session(options()).await.unwrap();
@@ -171,7 +171,7 @@ async fn unknown_item_stays_unknown_after_failed_attempts() {
             "{reason}: {outcomes:?}"
         );
         assert!(outcomes[1].is_ok(), "{outcomes:?}");
-        assert!(member.batches.lock().unwrap().len() > 1);
+        assert!(member.batches.lock().len() > 1);
     }
 }
 
@@ -180,7 +180,7 @@ async fn item_is_unknown_if_the_first_response_was_lost() {
     let mut members = MockMembers::default();
     let (address, member) = members.start(&[Behavior::Respond, LOST]);
     let failures = vec![vec![Some(Reason::NoLeader), None, Some(Reason::NotFound)]; 100];
-    member.failures.lock().unwrap().extend(failures);
+    member.failures.lock().extend(failures);
     let builder = Client::builder().endpoints([address]).discover(false);
     let client = builder.deadline(Duration::from_millis(700)).build().unwrap();
     let session = client.open_session(options()).await.unwrap();

@@ -1,10 +1,8 @@
 //! The window of sequences that a session may use.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::collections::BTreeSet;
 
+use parking_lot::{Mutex, MutexGuard};
 use quorate_model::{LeaseId, RequestKey, Sequence, limits::OUTCOME_WINDOW};
 use tokio::sync::Notify;
 
@@ -77,7 +75,7 @@ impl Window {
     }
 
     fn sequences(&self) -> MutexGuard<'_, Sequences> {
-        self.sequences.lock().unwrap_or_else(PoisonError::into_inner)
+        self.sequences.lock()
     }
 }
 

@@ -1,7 +1,8 @@
 //! Mock watches, controlled by the test.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use quorate_model::{
     Availability, Endpoint, Generation, Instance, InstanceKey, InstanceParts, InstanceSpec, MemberAddress,
     NamespaceName, ResolvedInstance, Revision, SpecParts,
@@ -51,7 +52,7 @@ struct Stream {
 impl MockWatches {
     /// Sends a message on the last stream.
     pub(crate) async fn send(&self, subscription_id: u64, message: impl Into<Option<Told>>) {
-        let responses = self.streams.lock().unwrap().last().unwrap().responses.clone();
+        let responses = self.streams.lock().last().unwrap().responses.clone();
         let message = pb::WatchResponse {
             subscription_id,
             told: message.into(),
@@ -70,7 +71,7 @@ impl MockWatches {
 
     pub(crate) async fn close_stream_with(&self, status: Option<Status>) {
         let responses = {
-            let mut streams = self.streams.lock().unwrap();
+            let mut streams = self.streams.lock();
             let stream = streams.last_mut().unwrap();
             stream.listening.abort();
             stream.responses.take().unwrap()
@@ -105,19 +106,19 @@ impl Watches for MockMember {
         request: Request<Streaming<pb::WatchRequest>>,
     ) -> Result<Response<Self::WatchStream>, Status> {
         let watches = Arc::clone(&self.watches);
-        if let Some(reason) = *watches.refuses.lock().unwrap() {
+        if let Some(reason) = *watches.refuses.lock() {
             return Err(reason.status("no"));
         }
         let (responses, stream) = mpsc::channel(1_024);
         let opened = Opened {
-            header: Some(self.header.lock().unwrap().clone()),
+            header: Some(self.header.lock().clone()),
         };
         responses.try_send(Ok(stream_message(Told::Opened(opened)))).unwrap();
         watches.received.send_modify(|received| received.push(Vec::new()));
         watches.ended.send_modify(|ended| ended.push(None));
         let number = watches.received.borrow().len() - 1;
         let (listener, mut messages) = (Arc::clone(&watches), request.into_inner());
-        let listening = watches.tasks.lock().unwrap().spawn(async move {
+        let listening = watches.tasks.lock().spawn(async move {
             let is_orderly = loop {
                 match messages.message().await {
                     Ok(Some(message)) => {
@@ -128,12 +129,12 @@ impl Watches for MockMember {
                     Err(_) => break false,
                 }
             };
-            if let Some(stream) = listener.streams.lock().unwrap().get_mut(number) {
+            if let Some(stream) = listener.streams.lock().get_mut(number) {
                 stream.responses = None;
             }
             listener.ended.send_modify(|ended| ended[number] = Some(is_orderly));
         });
-        watches.streams.lock().unwrap().push(Stream {
+        watches.streams.lock().push(Stream {
             responses: Some(responses),
             listening,
         });

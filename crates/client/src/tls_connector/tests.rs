@@ -32,7 +32,7 @@ async fn member_needs_a_valid_certificate_for_its_address() {
     let mut members = MockMembers::default();
     let (address, member, server) = members.start_tls(authority.server(&authority.issue(HOST)));
     client(&address, Some(trusting())).status().await.unwrap();
-    assert_eq!(*member.schemes.lock().unwrap(), [Some(Scheme::HTTPS)]);
+    assert_eq!(*member.schemes.lock(), [Some(Scheme::HTTPS)]);
 
     let unknown = connection_error(&address, Some(TlsOptions::default().ca_file(other.file()))).await;
     assert!(unknown.contains("unknown certificate authority"), "{unknown}");

@@ -484,13 +484,13 @@ async fn watches_fail_if_all_members_reject_the_stream() {
     let (first, one) = members.start(&[]);
     let (second, two) = members.start(&[]);
     for member in [&one, &two] {
-        *member.watches.refuses.lock().unwrap() = Some(Reason::Unimplemented);
+        *member.watches.refuses.lock() = Some(Reason::Unimplemented);
     }
     let client = client(&[&first, &second], Duration::from_secs(60));
     let error = failure(&mut watch(&client)).await;
     assert_eq!(error.reason(), Some(Reason::Unimplemented));
     // One member that accepts the stream is enough.
-    *two.watches.refuses.lock().unwrap() = None;
+    *two.watches.refuses.lock() = None;
     let _watcher = watch(&client);
     two.watches.wait_for_messages(1, 2).await;
 }

@@ -12,9 +12,10 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use quorate_model::MemberLabel;
 
 use crate::type_config::{LeaderId, LogId};
@@ -132,7 +133,7 @@ impl AckedPositions {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, PeerProgress>> {
-        self.members.lock().unwrap_or_else(PoisonError::into_inner)
+        self.members.lock()
     }
 }
 

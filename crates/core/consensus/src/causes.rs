@@ -1,7 +1,6 @@
 //! The causes of new leaders and of membership changes, until the leader writes them into their entries.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
+use parking_lot::{Mutex, MutexGuard};
 use quorate_model::FeatureLevel;
 use quorate_state::applied_entry::{Author, ExchangeCause, LeaderCause};
 
@@ -100,7 +99,7 @@ impl Causes {
     }
 
     fn lock(&self) -> MutexGuard<'_, PendingCauses> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,11 +1,8 @@
 //! The time of the last response of each peer, to name the members that are silent when there is no quorum.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use parking_lot::{Mutex, MutexGuard};
 use quorate_model::{MemberId, MemberLabel};
 use tokio::{
     sync::{Notify, futures::Notified},
@@ -84,7 +81,7 @@ impl Contacts {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Instant>> {
-        self.responses.lock().unwrap_or_else(PoisonError::into_inner)
+        self.responses.lock()
     }
 }
 

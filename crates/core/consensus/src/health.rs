@@ -15,13 +15,11 @@ mod topology;
 
 use std::{
     collections::BTreeMap,
-    sync::{
-        Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, AtomicU64, Ordering},
-    },
+    sync::atomic::{AtomicBool, AtomicU64, Ordering},
     time::Duration,
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use quorate_model::MemberId;
 use tokio::{sync::watch, time::Instant};
 
@@ -300,7 +298,7 @@ impl Health {
     }
 
     fn lock(&self) -> MutexGuard<'_, Observations> {
-        self.observations.lock().unwrap_or_else(PoisonError::into_inner)
+        self.observations.lock()
     }
 }
 

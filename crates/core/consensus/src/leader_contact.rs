@@ -4,11 +4,9 @@
 //! leads. If the release was a mistake and the leader sends heartbeats again, this member must reject pre-votes as
 //! before. Pings do not count for that: a leader that pings without replicating must not prevent an election.
 
-use std::{
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use crate::{runtime::next_tick, type_config::LeaderId};
@@ -106,8 +104,8 @@ impl LeaderContact {
         released == last_message && at > since + DELIVERY_TIME_MAX && at.elapsed() < silence_max
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, ContactTimes> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> parking_lot::MutexGuard<'_, ContactTimes> {
+        self.0.lock()
     }
 }
 

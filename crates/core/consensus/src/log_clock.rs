@@ -7,11 +7,9 @@
 //! So log time never decreases, does not advance without a leader, and is never ahead of the time that really passed:
 //! each leader adds only the time since it began to lead.
 
-use std::{
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use quorate_model::{Clock, LogTime};
 
 use crate::type_config::LeaderId;
@@ -50,7 +48,7 @@ impl LogClock {
         if leadership.node_id != self.member_id {
             return;
         }
-        let mut anchor = self.anchor.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut anchor = self.anchor.lock();
         if anchor.as_ref().is_none_or(|anchor| anchor.leadership != *leadership) {
             *anchor = Some(Anchor {
                 leadership: *leadership,
@@ -63,13 +61,13 @@ impl LogClock {
     /// Whether an entry of this leadership of this member is applied. Everything that was committed before is applied
     /// then.
     pub(crate) fn has_begun(&self, leadership: &LeaderId) -> bool {
-        let anchor = self.anchor.lock().unwrap_or_else(PoisonError::into_inner);
+        let anchor = self.anchor.lock();
         anchor.as_ref().is_some_and(|anchor| anchor.leadership == *leadership)
     }
 
     /// Returns the stamp of a command that is proposed now in `leadership`. `applied` is the current log time.
     pub(crate) fn stamp(&self, leadership: &LeaderId, applied: LogTime) -> LogTime {
-        let anchor = self.anchor.lock().unwrap_or_else(PoisonError::into_inner);
+        let anchor = self.anchor.lock();
         match &*anchor {
             Some(anchor) if anchor.leadership == *leadership => anchor.read(self.clock.now()).max(applied),
             // No entry of this leadership is applied yet, and earlier entries may be missing.

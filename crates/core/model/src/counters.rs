@@ -3,10 +3,12 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
 };
+
+use parking_lot::Mutex;
 
 /// The counters of one member, by name and description. They are not global: one process may run several members.
 #[derive(Debug, Clone, Default)]
@@ -32,19 +34,19 @@ pub struct CounterValue {
 impl Counters {
     /// Adds a counter to the metrics. A repeated declaration returns the same counter.
     pub fn declare(&self, name: &'static str, description: &'static str) -> Counter {
-        let mut counters = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counters = self.0.lock();
         counters.entry((name, description)).or_default().clone()
     }
 
     /// Adds the counters that `other` has now: those of a part of the process that starts before the member.
     pub fn include(&self, other: &Self) {
-        let included = other.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).extend(included);
+        let included = other.0.lock().clone();
+        self.0.lock().extend(included);
     }
 
     /// The current values, by name.
     pub fn values(&self) -> Vec<CounterValue> {
-        let counters = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let counters = self.0.lock();
         let values = counters.iter().map(|(&(name, description), counter)| CounterValue {
             name,
             description,

@@ -12,12 +12,13 @@ use std::{
     collections::{HashMap, HashSet},
     net::IpAddr,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use quorate_consensus::Observation;
 use quorate_model::{Clock, Owner, ServiceKey, TokenId, VersionRequirement, WatchScope};
 
@@ -172,7 +173,7 @@ impl Lookups {
     }
 
     fn tables(&self) -> MutexGuard<'_, Tables> {
-        self.tables.lock().unwrap_or_else(PoisonError::into_inner)
+        self.tables.lock()
     }
 }
 

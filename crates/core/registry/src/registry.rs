@@ -1,10 +1,8 @@
 //! The facade, with all operations of the registry. They work on any member.
 
-use std::{
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use quorate_consensus::{Connector, Consensus, ProbeHandler};
 use quorate_model::{Clock, Counters, ErasedArc};
 use quorate_timeline::Store;

@@ -4,13 +4,14 @@ use std::{
     collections::VecDeque,
     fmt,
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use quorate_consensus::{Applied, ProposeError, ProposedCommand, ReadIndexError, SilentMember, Stopping};
 use quorate_model::{Clock, ClusterId, Epoch, FeatureLevel, Leadership, LogIndex, LogTime, MemberId, Revision};
 use quorate_state::{Command, EntryPosition, Outcome, State};
@@ -157,7 +158,7 @@ impl ScriptedConsensus {
 
     /// Sets whether requests of the leader arrive.
     pub(crate) fn set_reached_by_leader(&self, is_reached: bool) {
-        *self.shared.is_reached_by_leader.lock().unwrap() = is_reached;
+        *self.shared.is_reached_by_leader.lock() = is_reached;
     }
 
     /// Sets the log time of the leader.
@@ -168,19 +169,15 @@ impl ScriptedConsensus {
     /// Adds a member that has not responded for this time.
     pub(crate) fn set_silent(&self, id: u64, silent_for: Duration) {
         let label = quorate_model::MemberLabel::new(id, None);
-        self.shared
-            .silent
-            .lock()
-            .unwrap()
-            .push(SilentMember { label, silent_for });
+        self.shared.silent.lock().push(SilentMember { label, silent_for });
     }
 
     pub(crate) fn isolate(&self) {
-        *self.shared.is_isolated.lock().unwrap() = true;
+        *self.shared.is_isolated.lock() = true;
     }
 
     pub(crate) fn slow_down_disk(&self) {
-        *self.shared.is_outpaced.lock().unwrap() = true;
+        *self.shared.is_outpaced.lock() = true;
     }
 
     pub(crate) fn set_applied(&self, index: u64) {
@@ -205,41 +202,41 @@ impl ScriptedConsensus {
             time: *self.shared.log_time.borrow(),
             leadership: Leadership::NONE,
         };
-        self.shared.state.lock().unwrap().apply(at, command).0
+        self.shared.state.lock().apply(at, command).0
     }
 
     /// Sets the results of the next proposals. Further proposals return `NotLeader`.
     pub(crate) fn set_proposal_results(&self, results: impl IntoIterator<Item = Result<Applied, ProposeError>>) {
-        self.shared.proposal_results.lock().unwrap().extend(results);
+        self.shared.proposal_results.lock().extend(results);
     }
 
     /// The members to which commands were proposed, in order.
     pub(crate) fn proposed_to(&self) -> Vec<u64> {
-        let proposed = self.shared.proposed.lock().unwrap();
+        let proposed = self.shared.proposed.lock();
         proposed.iter().map(|(id, _)| id.get()).collect()
     }
 
     /// The proposed commands, in order.
     pub(crate) fn proposed(&self) -> Vec<Bytes> {
-        let proposed = self.shared.proposed.lock().unwrap();
+        let proposed = self.shared.proposed.lock();
         proposed.iter().map(|(_, command)| command.clone()).collect()
     }
 
     /// The sizes of the proposed batches, in order.
     pub(crate) fn batches(&self) -> Vec<usize> {
-        self.shared.batches.lock().unwrap().clone()
+        self.shared.batches.lock().clone()
     }
 
     /// Delays the next batch until the test releases it.
     pub(crate) fn hold_next_batch(&self) -> oneshot::Sender<()> {
         let (release, released) = oneshot::channel();
-        self.shared.held_batches.lock().unwrap().push_back(released);
+        self.shared.held_batches.lock().push_back(released);
         release
     }
 
     /// Runs `act` just before the next view is loaded.
     pub(crate) fn before_view(&self, act: impl FnOnce() + Send + 'static) {
-        *self.shared.on_view.lock().unwrap() = Some(Box::new(act));
+        *self.shared.on_view.lock() = Some(Box::new(act));
     }
 }
 
@@ -255,11 +252,11 @@ impl ConsensusApi for ScriptedConsensus {
     }
 
     fn is_reached_by_leader(&self) -> bool {
-        *self.shared.is_reached_by_leader.lock().unwrap()
+        *self.shared.is_reached_by_leader.lock()
     }
 
     fn is_isolated(&self) -> bool {
-        *self.shared.is_isolated.lock().unwrap()
+        *self.shared.is_isolated.lock()
     }
 
     fn may_be_isolated(&self) -> bool {
@@ -267,7 +264,7 @@ impl ConsensusApi for ScriptedConsensus {
     }
 
     fn is_outpaced(&self) -> bool {
-        *self.shared.is_outpaced.lock().unwrap()
+        *self.shared.is_outpaced.lock()
     }
 
     fn leader_responds(&self) -> bool {
@@ -280,8 +277,8 @@ impl ConsensusApi for ScriptedConsensus {
     }
 
     async fn propose(&self, leader: MemberId, command: Bytes, _: Duration) -> Result<Applied, ProposeError> {
-        self.shared.proposed.lock().unwrap().push((leader, command));
-        let result = self.shared.proposal_results.lock().unwrap().pop_front();
+        self.shared.proposed.lock().push((leader, command));
+        let result = self.shared.proposal_results.lock().pop_front();
         result.unwrap_or(Err(ProposeError::NotLeader(None)))
     }
 
@@ -291,8 +288,8 @@ impl ConsensusApi for ScriptedConsensus {
         commands: Vec<ProposedCommand>,
         time_left: Duration,
     ) -> Vec<Result<Applied, ProposeError>> {
-        self.shared.batches.lock().unwrap().push(commands.len());
-        let held = self.shared.held_batches.lock().unwrap().pop_front();
+        self.shared.batches.lock().push(commands.len());
+        let held = self.shared.held_batches.lock().pop_front();
         if let Some(released) = held {
             released.await.unwrap();
         }
@@ -331,10 +328,10 @@ impl ConsensusApi for ScriptedConsensus {
     }
 
     fn view(&self) -> Arc<State> {
-        if let Some(act) = self.shared.on_view.lock().unwrap().take() {
+        if let Some(act) = self.shared.on_view.lock().take() {
             act();
         }
-        let mut state = self.shared.state.lock().unwrap().clone();
+        let mut state = self.shared.state.lock().clone();
         state.advance(*self.shared.applied.borrow());
         Arc::new(state)
     }
@@ -344,7 +341,7 @@ impl ConsensusApi for ScriptedConsensus {
     }
 
     fn silent_members(&self) -> Vec<SilentMember> {
-        self.shared.silent.lock().unwrap().clone()
+        self.shared.silent.lock().clone()
     }
 }
 

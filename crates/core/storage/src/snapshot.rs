@@ -11,10 +11,11 @@ mod saved;
 use std::{
     fmt, io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 
 use self::{
     directory::DirectoryFiles,
@@ -279,7 +280,7 @@ impl SnapshotStore {
     }
 
     fn checked(&self) -> MutexGuard<'_, Option<SnapshotFile>> {
-        self.checked.lock().unwrap_or_else(PoisonError::into_inner)
+        self.checked.lock()
     }
 
     /// Opens a snapshot for reading.

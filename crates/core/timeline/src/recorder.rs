@@ -8,10 +8,11 @@ use std::{
     net::IpAddr,
     panic::{AssertUnwindSafe, catch_unwind},
     pin::Pin,
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use quorate_model::{Endpoint, Resync, Revision, WatchScope, limits};
 use quorate_state::{
     Command, State,
@@ -21,7 +22,7 @@ use tokio::time::timeout;
 
 use crate::{
     derive::derive,
-    store::{Batch, Store, lock},
+    store::{Batch, Store},
 };
 
 /// The time between batches, unless a reader asks earlier.
@@ -87,7 +88,7 @@ impl Recorder {
 
     /// From now on, a full queue causes a gap. Until now, the applying thread has recorded it.
     pub fn end_replay(&self) {
-        lock(&self.queue).has_caught_up = true;
+        self.queue.lock().has_caught_up = true;
     }
 
     /// Records the queued entries, forever.
@@ -99,8 +100,8 @@ impl Recorder {
     }
 
     fn record_batch(&self) {
-        let _recording = lock(&self.recording);
-        let mut queue = lock(&self.queue);
+        let _recording = self.recording.lock();
+        let mut queue = self.queue.lock();
         let (items, skipped) = (mem::take(&mut queue.items), queue.skipped.take());
         queue.bytes = 0;
         drop(queue);
@@ -108,7 +109,7 @@ impl Recorder {
             self.store.append_batch(match item {
                 Item::Encoded(batch) => *batch,
                 Item::Large { entry, is_replayed } => {
-                    let _encoding = entry.has_unlisted_events.then(|| lock(&self.encoding_unlisted));
+                    let _encoding = entry.has_unlisted_events.then(|| self.encoding_unlisted.lock());
                     let mut batch = self.store.batch();
                     self.encode(&entry, is_replayed, &mut batch);
                     batch
@@ -164,9 +165,9 @@ impl EntryObserver for Recorder {
         self.store.set_applied(entry.revision);
         if entry.has_unlisted_events {
             // Recording such entries is slower than applying them. A backlog would retain gigabytes, and end in a gap.
-            drop(lock(&self.encoding_unlisted));
+            drop(self.encoding_unlisted.lock());
         }
-        let mut queue = lock(&self.queue);
+        let mut queue = self.queue.lock();
         let before = queue.bytes;
         if before >= QUEUE_BYTES_MAX + RESERVE_BYTES {
             queue.skipped = Some(entry.revision);
@@ -197,7 +198,7 @@ impl EntryObserver for Recorder {
         // An empty state has the revision 0 too, although that entry is still to come.
         if let Some(cluster) = state.cluster() {
             self.store.set_cluster(cluster.id, cluster.epoch);
-            lock(&self.queue).skipped = Some(state.revision());
+            self.queue.lock().skipped = Some(state.revision());
         }
     }
 }
@@ -283,7 +284,7 @@ mod tests {
         ));
         let (sender, applied) = mpsc::channel();
         thread::scope(|scope| {
-            let (_batch, running) = (lock(&recorder.recording), lock(&recorder.encoding_unlisted));
+            let (_batch, running) = (recorder.recording.lock(), recorder.encoding_unlisted.lock());
             scope.spawn(|| {
                 for has_unlisted_events in [false, true] {
                     recorder.applied(AppliedEntry {

@@ -19,12 +19,13 @@ use std::{
     fmt,
     ops::Range,
     sync::{
-        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use quorate_model::{Clock, ClusterId, Epoch, Revision};
 use tokio::{
     sync::{Notify, mpsc, oneshot, watch},
@@ -247,7 +248,7 @@ impl Store {
 
     /// Makes the writer delete at least `bytes` of the oldest files, and write no events for 10 s.
     pub fn give_way(&self, bytes: u64) {
-        let mut disk = lock(&self.0.disk);
+        let mut disk = self.0.disk.lock();
         disk.bytes_to_free = disk.bytes_to_free.max(bytes);
         disk.paused_until = self.0.clock.now() + PAUSE;
     }
@@ -256,7 +257,7 @@ impl Store {
     pub fn stats(&self) -> Stats {
         let gaps = self.index().inner_holes(&(Position::MIN..Position::MAX)).len() as u64;
         let is_failing = self.is_failing();
-        let disk = lock(&self.0.disk);
+        let disk = self.0.disk.lock();
         Stats {
             bytes: disk.bytes,
             gaps,
@@ -311,29 +312,29 @@ impl Store {
     async fn wait_for(&self, end: Position) -> bool {
         let mut progress = self.subscribe();
         let is_recorded = || self.index().end >= end;
-        let is_ready = || lock(&self.0.disk).is_ready;
+        let is_ready = || self.0.disk.lock().is_ready;
         if !is_recorded() {
             self.0.recorder_wakeup.notify_one();
         }
         let wait = async { while !(is_recorded() && is_ready()) && progress.changed().await.is_ok() {} };
         if timeout(WAIT_MAX, wait).await.is_err() && self.0.identity.get().is_some() {
-            lock(&self.0.disk).is_ready = true;
+            self.0.disk.lock().is_ready = true;
         }
         is_recorded()
     }
 
     pub(crate) fn is_failing(&self) -> bool {
-        let (now, disk) = (self.0.clock.now(), lock(&self.0.disk));
+        let (now, disk) = (self.0.clock.now(), self.0.disk.lock());
         let has_failed = |(at, is_ok): (Duration, bool)| !is_ok || now > at + STALL;
         now < disk.paused_until || disk.last_round.map_or(disk.is_ready, has_failed)
     }
 
     fn index(&self) -> MutexGuard<'_, Index> {
-        lock(&self.0.index)
+        self.0.index.lock()
     }
 
     fn marks(&self) -> MutexGuard<'_, Marks> {
-        lock(&self.0.marks)
+        self.0.marks.lock()
     }
 
     /// The name contains format and identity, so that no damage of the content can make a foreign file look like ours.
@@ -357,10 +358,6 @@ impl<T> Requests<T> {
         let receiver = tokio::sync::Mutex::new(receiver);
         Self { sender, receiver }
     }
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The common part of two ranges, which may be empty.

@@ -3,10 +3,11 @@
 use std::{
     collections::{BTreeMap, HashSet},
     mem,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use quorate_model::{Clock, ReadableServices};
 
 use crate::{StateSnapshot, state_snapshot::WAITING_LEN_MAX};
@@ -98,7 +99,7 @@ impl Deliveries {
     }
 
     fn in_flight(&self) -> MutexGuard<'_, InFlight> {
-        self.in_flight.lock().unwrap_or_else(PoisonError::into_inner)
+        self.in_flight.lock()
     }
 }
 

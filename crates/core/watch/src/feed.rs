@@ -1,11 +1,8 @@
 //! The queue of applied changes. The sender never waits for the hub.
 
-use std::{
-    collections::VecDeque,
-    mem,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::VecDeque, mem};
 
+use parking_lot::{Mutex, MutexGuard};
 use quorate_model::{Changes, Epoch, Revision, keys::KeyVersion};
 use tokio::sync::Notify;
 
@@ -103,7 +100,7 @@ impl Feed {
     }
 
     fn queue(&self) -> MutexGuard<'_, QueuedChanges> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queue.lock()
     }
 }
 

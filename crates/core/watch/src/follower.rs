@@ -3,11 +3,9 @@
 //! An index serves all teams. Unlike a watcher, it therefore does not start anew after a large entry or a backlog: it
 //! receives the names of the services whose changes are not listed, and the changes of all other services.
 
-use std::{
-    mem,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{mem, sync::Arc};
 
+use parking_lot::{Mutex, MutexGuard};
 use quorate_model::{Changes, Epoch, NamespaceName, Resync, Revision};
 use tokio::sync::Notify;
 
@@ -138,6 +136,6 @@ impl Follower {
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queue.lock()
     }
 }

@@ -2,10 +2,11 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak, atomic::Ordering},
+    sync::{Arc, OnceLock, Weak, atomic::Ordering},
     time::Duration,
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use quorate_model::{
     Clock, Epoch, ErasedArc, GuardScope, NamespaceName, ReadableServices, ResetReason, ResumePoint, Revision,
     ServiceKey, SessionId, SubscriptionId, VisibleTarget, WatchScope, client_bounds,
@@ -304,7 +305,7 @@ impl Hub {
     }
 
     pub(crate) fn keys(&self) -> MutexGuard<'_, KeyWatches> {
-        self.shared.keys.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.keys.lock()
     }
 
     pub(crate) fn now(&self) -> Duration {
@@ -465,7 +466,7 @@ impl Hub {
     }
 
     fn core(&self) -> MutexGuard<'_, Core> {
-        self.shared.core.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.core.lock()
     }
 }
 

@@ -3,12 +3,13 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use quorate_model::{
     Epoch, Owner, ReadableServices, ResetReason, ResumePoint, Revision, SessionId, SubscriptionId, VisibleTarget,
     client_bounds,
@@ -98,7 +99,7 @@ impl Session {
     }
 
     pub(crate) fn readable(&self) -> ReadableServices {
-        let readable = self.readable.lock().unwrap_or_else(PoisonError::into_inner);
+        let readable = self.readable.lock();
         readable.clone().unwrap_or(ReadableServices::All)
     }
 
@@ -142,7 +143,7 @@ impl Session {
     }
 
     fn dirty(&self) -> MutexGuard<'_, Dirty> {
-        self.dirty.lock().unwrap_or_else(PoisonError::into_inner)
+        self.dirty.lock()
     }
 }
 
@@ -160,7 +161,7 @@ impl WatchSession {
 
     /// Records the current permissions of the client. It may still use the state that it has read with earlier ones.
     pub fn add_readable(&self, current: ReadableServices) {
-        let mut readable = self.session.readable.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut readable = self.session.readable.lock();
         *readable = Some(match (readable.take(), current) {
             (None, current) => current,
             (Some(ReadableServices::Matching(earlier)), ReadableServices::Matching(current)) => {
@@ -370,7 +371,7 @@ impl WatchSession {
     }
 
     fn subscriptions(&self) -> MutexGuard<'_, BTreeMap<SubscriptionId, Arc<Subscription>>> {
-        self.subscriptions.lock().unwrap_or_else(PoisonError::into_inner)
+        self.subscriptions.lock()
     }
 }
 

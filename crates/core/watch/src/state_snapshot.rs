@@ -1,7 +1,7 @@
 //! The whole state of a topic, for subscriptions that start or need a reset. Shared while it is being sent to any of
 //! them.
 
-use std::sync::{Arc, OnceLock, PoisonError, atomic::Ordering};
+use std::sync::{Arc, OnceLock, atomic::Ordering};
 
 use bytes::Bytes;
 use quorate_model::{Epoch, ResolvedInstance, Revision, VisibleTarget};
@@ -136,7 +136,7 @@ impl SnapshotRequest {
         epoch: Epoch,
         build: impl FnOnce(&VisibleTarget) -> StateSnapshot,
     ) -> Arc<StateSnapshot> {
-        let mut shared = self.topic.snapshot.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shared = self.topic.snapshot.lock();
         let fits = |snapshot: &Arc<StateSnapshot>| {
             snapshot.epoch == epoch
                 && snapshot.revision >= self.at_least

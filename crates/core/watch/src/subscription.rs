@@ -1,7 +1,8 @@
 //! A subscription: a topic, and the progress of its watcher.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use quorate_model::{ResetReason, Revision, SubscriptionId};
 
 use crate::{session::Session, topic::Topic, written::WatchedScope};
@@ -59,7 +60,7 @@ impl Subscription {
     }
 
     pub(crate) fn progress(&self) -> MutexGuard<'_, DeliveryProgress> {
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+        self.progress.lock()
     }
 
     /// The scope, and the last acknowledged revision.

@@ -2,9 +2,10 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak, atomic::Ordering},
+    sync::{Arc, Weak, atomic::Ordering},
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use quorate_model::{
     Epoch, Filter, GuardChange, GuardScope, InstanceChange, ResetReason, ResolvedInstance, Revision, SubscriptionId,
     VisibleTarget, WatchScope,
@@ -194,7 +195,7 @@ impl Topic {
     }
 
     fn log(&self) -> MutexGuard<'_, TopicLog> {
-        self.log.lock().unwrap_or_else(PoisonError::into_inner)
+        self.log.lock()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
-    sync::{Arc, PoisonError},
+    sync::Arc,
 };
 
 use http::request::Parts;
@@ -264,15 +264,11 @@ impl Call {
 
     /// A random number from 0 up to 1.
     pub(crate) fn random_fraction(&self) -> f64 {
-        self.shared
-            .random
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .random()
+        self.shared.random.lock().random()
     }
 
     pub(crate) fn new_incarnation(&self) -> Incarnation {
-        let mut random = self.shared.random.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut random = self.shared.random.lock();
         ttl::incarnation(random.next_u64())
     }
 }

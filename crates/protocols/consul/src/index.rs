@@ -14,12 +14,13 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     pin::pin,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use quorate_consul_mapping::{
     attributes::{self, Attributes, NODES, SERVICES, ServiceId},
     names,
@@ -199,9 +200,9 @@ impl Index {
 
     /// Locks the entries, and applies the changes that have arrived.
     pub(crate) fn entries(&self) -> MutexGuard<'_, Entries> {
-        let mut entries = self.entries.try_lock().unwrap_or_else(|_| {
+        let mut entries = self.entries.try_lock().unwrap_or_else(|| {
             self.is_contended.store(true, Ordering::Relaxed);
-            self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+            self.entries.lock()
         });
         let processed = self.follower.processed();
         entries.pulled_at = entries.pulled_at.max(processed);

@@ -20,9 +20,10 @@ mod request;
 mod routes;
 mod write;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use axum::{Router, extract::Request};
+use parking_lot::Mutex;
 use quorate_gateway::Gateway;
 use quorate_registry::{InstanceClient, Preparation, Registry, TaskPolicy};
 use rand::rngs::StdRng;

@@ -2,7 +2,7 @@
 
 mod blocking;
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use axum::response::{IntoResponse as _, Response};
 use http::StatusCode;
@@ -237,7 +237,7 @@ fn sort(call: &Call, instances: &mut [ResolvedInstance]) {
 }
 
 fn new_random(call: &Call) -> StdRng {
-    StdRng::from_rng(&mut *call.shared.random.lock().unwrap_or_else(PoisonError::into_inner))
+    StdRng::from_rng(&mut *call.shared.random.lock())
 }
 
 fn to_json(stored: &StoredQuery, query: &Query) -> Json {

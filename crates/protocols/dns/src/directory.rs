@@ -2,16 +2,13 @@
 //!
 //! An index that follows each change would cost every member time and memory. These are created when a query needs one.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use futures::{
     FutureExt as _,
     future::{BoxFuture, Shared},
 };
+use parking_lot::Mutex;
 use quorate_consul_mapping::{
     attributes::{self, SERVICES, ServiceId},
     names,
@@ -97,7 +94,7 @@ impl Index {
         catalog: &ReadableCatalog,
         create: fn(&ReadableCatalog) -> Names,
     ) -> impl Future<Output = Arc<Names>> {
-        let mut created = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut created = self.0.lock();
         created.take_if(|it| {
             let has_expired = || {
                 it.names

@@ -10,13 +10,14 @@ use std::{
     io,
     net::IpAddr,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
 };
 
 use futures::{StreamExt as _, stream};
+use parking_lot::{Mutex, MutexGuard};
 use quorate_model::Address;
 use quorate_registry::{CallerRegistry, ReadableCatalog, domain_name::Selection};
 use tokio::{
@@ -286,7 +287,7 @@ impl Hosts {
     }
 
     fn names(&self) -> MutexGuard<'_, HashMap<String, Host>> {
-        self.names.lock().unwrap_or_else(PoisonError::into_inner)
+        self.names.lock()
     }
 }
 
@@ -421,7 +422,7 @@ impl Resolved {
 
 impl<K: Eq + Hash> Limits<K> {
     fn limit_of(&self, key: K, max: usize) -> Arc<Semaphore> {
-        let mut limits = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut limits = self.0.lock();
         if limits.len() == limits.capacity() {
             limits.retain(|_, limit| Arc::strong_count(limit) > 1);
         }

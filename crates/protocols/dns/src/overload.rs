@@ -3,12 +3,9 @@
 //! An address may be the resolver of many teams. So its queries are sorted into groups, each with a share of the places
 //! and a queue for the processor. Sorting is slower than a flood, and so its results are cached by [`NamePattern`].
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
+use parking_lot::{Mutex, MutexGuard};
 use quorate_gateway::{Gateway, ResponseCache};
 use quorate_model::ServiceKey;
 use quorate_registry::{CallerKey, CallerLimit, CallerRegistry, Share, Shares};
@@ -281,7 +278,7 @@ impl Overload {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

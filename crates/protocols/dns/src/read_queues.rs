@@ -3,12 +3,9 @@
 //! Each invented tag causes such a read. One address may stand for all clients of a forwarder, so turns by caller alone
 //! would leave their other queries behind these reads.
 
-use std::{
-    collections::HashMap,
-    hash::Hash,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::HashMap, hash::Hash, sync::Arc};
 
+use parking_lot::Mutex;
 use quorate_gateway::{Error, Reason};
 use tokio::{sync::OwnedMutexGuard, task::yield_now};
 
@@ -56,7 +53,7 @@ impl<K: Eq + Hash> ReadQueues<K> {
     }
 
     fn queue(&self, key: K) -> Arc<tokio::sync::Mutex<()>> {
-        let mut queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queues = self.queues.lock();
         if queues.len() == queues.capacity() {
             queues.retain(|_, queue| Arc::strong_count(queue) > 1);
         }

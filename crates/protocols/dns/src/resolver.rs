@@ -6,7 +6,7 @@ mod lookups;
 use std::{
     collections::BTreeSet,
     net::{IpAddr, SocketAddr},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
@@ -14,6 +14,7 @@ use hickory_proto::{
     op::ResponseCode,
     rr::{DNSClass, RecordType},
 };
+use parking_lot::{Mutex, MutexGuard};
 use quorate_consul_mapping::{attributes, queries};
 use quorate_gateway::{
     Call, Class, ClientConnection, Credentials, Effect, Error, Gateway, Operation, Protocol, Reason, Requirement,
@@ -631,7 +632,7 @@ impl Resolver {
     }
 
     fn random(&self) -> MutexGuard<'_, SmallRng> {
-        self.random.lock().unwrap_or_else(PoisonError::into_inner)
+        self.random.lock()
     }
 }
 

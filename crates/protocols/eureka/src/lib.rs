@@ -33,9 +33,10 @@ mod tests;
 mod writer;
 mod writes;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use axum::{Router, extract::Request};
+use parking_lot::{Mutex, MutexGuard};
 use quorate_gateway::Gateway;
 use quorate_registry::Registry;
 use rand::rngs::StdRng;
@@ -69,7 +70,7 @@ struct Shared {
 
 impl Shared {
     fn repairs(&self) -> MutexGuard<'_, Repairs> {
-        self.repairs.lock().unwrap_or_else(PoisonError::into_inner)
+        self.repairs.lock()
     }
 }
 

@@ -1,6 +1,6 @@
 //! The routes that read. All of them use the state of this member, so that they work without a quorum.
 
-use std::{sync::PoisonError, time::Duration};
+use std::time::Duration;
 
 use axum::{
     body::Body,
@@ -47,7 +47,7 @@ pub(crate) async fn delta(request: &Request<'_>) -> Result<Response, Refusal> {
     count_reader(request);
     let Request { shared, call, .. } = request;
     let drawn = {
-        let mut random = shared.random.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut random = shared.random.lock();
         random
             .random_ratio(1, REPAIR_INTERVAL)
             .then(|| Repair::draw(&mut *random))

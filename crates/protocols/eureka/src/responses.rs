@@ -1,12 +1,9 @@
 //! Cache of encoded responses. A worker encodes each at most once a second, for all requests that need it.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use quorate_gateway::{Call, Failure as _, Reason, ResponseCache, Worker};
 use quorate_model::{ReadableServices, Revision};
 use tokio::sync::watch;
@@ -155,7 +152,7 @@ impl Responses {
     }
 
     fn running(&self) -> MutexGuard<'_, HashMap<Query, watch::Receiver<Option<Encoded>>>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+        self.running.lock()
     }
 }
 

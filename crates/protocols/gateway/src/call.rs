@@ -4,7 +4,7 @@ use std::{
     net::SocketAddr,
     pin::pin,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -13,6 +13,7 @@ use std::{
 use axum::body::Body;
 use bytes::Bytes;
 use http::HeaderMap;
+use parking_lot::{Mutex, MutexGuard};
 use quorate_model::{Consistency, Revision};
 use quorate_registry::{CallerKey, CallerRegistry, Share, TaskPolicy};
 use tokio::{sync::oneshot, task::yield_now, time::Instant};
@@ -344,7 +345,7 @@ impl Call {
     }
 
     fn held(&self) -> MutexGuard<'_, Held> {
-        self.0.held.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.held.lock()
     }
 }
 
@@ -364,12 +365,12 @@ impl Record {
     }
 
     pub(crate) fn span(&self) -> Span {
-        self.span.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.span.lock().clone()
     }
 
     /// `blocked_for` is the time for which the client has asked to wait. It does not count as latency.
     pub(crate) fn finish(&self, metrics: &RequestMetrics, blocked_for: Duration, failure: Option<&'static str>) {
-        let mut span = self.span.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut span = self.span.lock();
         let span = std::mem::replace(&mut *span, Span::none());
         if let Some(word) = failure {
             quorate_trace::record_failure(&span, word);

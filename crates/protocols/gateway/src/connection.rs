@@ -3,12 +3,13 @@
 use std::{
     net::SocketAddr,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicUsize, Ordering},
     },
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// The connection over which a request arrived. The listener attaches it to all requests of the connection. Cheap to
@@ -62,12 +63,12 @@ impl ClientConnection {
 
     /// Records when data has arrived. `None` means that the client knows of the end of the connection.
     pub fn set_heard_at(&self, time: Option<Instant>) {
-        *self.heard_at.lock().unwrap_or_else(PoisonError::into_inner) = time;
+        *self.heard_at.lock() = time;
     }
 
     /// The time since data has arrived. It keeps growing after the connection has timed out.
     pub fn silence(&self) -> Duration {
-        let heard_at = *self.heard_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let heard_at = *self.heard_at.lock();
         heard_at.map_or(Duration::ZERO, |time| time.elapsed())
     }
 

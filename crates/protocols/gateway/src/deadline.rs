@@ -1,11 +1,8 @@
 //! The deadline of a request.
 
-use std::{
-    pin::Pin,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{pin::Pin, time::Duration};
 
+use parking_lot::{Mutex, MutexGuard};
 use quorate_model::limits;
 use tokio::time::{Instant, timeout_at};
 
@@ -99,7 +96,7 @@ impl Deadline {
     }
 
     fn at(&self) -> MutexGuard<'_, Instant> {
-        self.at.lock().unwrap_or_else(PoisonError::into_inner)
+        self.at.lock()
     }
 }
 

@@ -2,13 +2,11 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{
-        Mutex, PoisonError, RwLock,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::atomic::{AtomicU64, Ordering},
     time::Duration,
 };
 
+use parking_lot::{Mutex, RwLock};
 use quorate_model::{DurationCounts, DurationHistogram};
 
 use crate::{Operation, Protocol};
@@ -45,18 +43,18 @@ impl RequestMetrics {
     /// Counts a request. `failure` is its reason, if it failed.
     pub(crate) fn record(&self, operation: Operation, duration: Duration, failure: Option<&'static str>) {
         let key = (operation.protocol, operation.name);
-        if let Some(method) = self.0.read().unwrap_or_else(PoisonError::into_inner).get(&key) {
+        if let Some(method) = self.0.read().get(&key) {
             return method.record(duration, failure);
         }
-        let mut methods = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut methods = self.0.write();
         methods.entry(key).or_default().record(duration, failure);
     }
 
     /// The methods with requests since the start, by protocol and name.
     pub(crate) fn counts(&self) -> Vec<MethodCounts> {
-        let methods = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let methods = self.0.read();
         let counts = methods.iter().map(|((protocol, method), metrics)| {
-            let failed = metrics.failed.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            let failed = metrics.failed.lock().clone();
             let succeeded = metrics.succeeded.load(Ordering::Relaxed);
             MethodCounts {
                 protocol: protocol.name(),
@@ -78,7 +76,7 @@ impl MethodMetrics {
             self.succeeded.fetch_add(1, Ordering::Relaxed);
             return;
         };
-        let mut failed = self.failed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failed = self.failed.lock();
         *failed.entry(word).or_default() += 1;
     }
 }

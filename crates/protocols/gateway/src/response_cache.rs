@@ -3,8 +3,10 @@
 use std::{
     collections::{HashMap, VecDeque},
     hash::Hash,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
+
+use parking_lot::{Mutex, MutexGuard};
 
 /// The approximate memory of an entry beside its content.
 const OVERHEAD_LEN: usize = 512;
@@ -80,7 +82,7 @@ impl<K: Clone + Eq + Hash, V, T: Clone> ResponseCache<K, V, T> {
     }
 
     fn entries(&self) -> MutexGuard<'_, Entries<K, V, T>> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+        self.entries.lock()
     }
 }
 

@@ -12,13 +12,14 @@ use std::{
     future::poll_fn,
     pin::Pin,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     task::{Context, Poll, Waker, ready},
     time::Duration,
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use quorate_model::Clock;
 use quorate_registry::{CallerKey, LongPolls};
 use tokio::{runtime::Handle, sync::Notify, task::yield_now, time::timeout};
@@ -188,7 +189,7 @@ impl Turns {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

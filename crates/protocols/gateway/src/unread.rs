@@ -12,7 +12,7 @@ use std::{
     net::SocketAddr,
     pin::Pin,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, Weak,
+        Arc, Weak,
         atomic::{AtomicUsize, Ordering},
     },
     task::{Context, Poll, Waker},
@@ -22,6 +22,7 @@ use std::{
 use axum::body::Body;
 use bytes::{Buf as _, BufMut as _, Bytes, buf::Chain};
 use hyper::body::{Body as HttpBody, Frame};
+use parking_lot::{Mutex, MutexGuard};
 use quorate_registry::{CallerKey, CallerLimit, LimitReached, LimitReports, Share, Shares};
 use tokio::time::{Instant, sleep};
 
@@ -316,7 +317,7 @@ impl UnreadResponses {
     }
 
     fn responses(&self) -> MutexGuard<'_, Responses> {
-        lock(&self.responses)
+        self.responses.lock()
     }
 }
 
@@ -427,7 +428,7 @@ impl UnreadResponse {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        lock(&self.state)
+        self.state.lock()
     }
 }
 
@@ -455,8 +456,4 @@ impl Drop for Piece {
             waker.wake();
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,11 +1,8 @@
 //! The endpoints of a name, as a `ClusterLoadAssignment`.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use quorate_gateway::ResponseCache;
 use quorate_model::{Address, Locality, ReadableServices, ResolvedInstance, Revision, ServiceKey};
 use quorate_registry::{CallerRegistry, InstancesVersion, ReadableCatalog, domain_name::Selection};
@@ -105,7 +102,7 @@ impl EndpointLists {
         if let Some(list) = cached() {
             return (list, None);
         }
-        let _encoding = self.encoding.lock().unwrap_or_else(PoisonError::into_inner);
+        let _encoding = self.encoding.lock();
         if let Some(list) = cached() {
             return (list, None);
         }

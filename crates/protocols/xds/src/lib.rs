@@ -27,8 +27,9 @@ mod subscriptions;
 mod transport;
 mod wildcard;
 
+use parking_lot::Mutex;
 use quorate_model::{Counter, Counters};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use axum::{Router, routing::post};
 use quorate_gateway::{Class, Effect, Gateway, Operation, Protocol, Requirement};
@@ -95,7 +96,7 @@ struct Shared {
 
 impl Shared {
     fn random(&self) -> u64 {
-        self.random.lock().unwrap_or_else(PoisonError::into_inner).next_u64()
+        self.random.lock().next_u64()
     }
 }
 

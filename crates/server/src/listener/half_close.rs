@@ -11,12 +11,13 @@
 use std::{
     io::{self, IoSlice},
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     task::{Context, Poll, ready},
     time::Duration,
 };
 
 use hyper::{Request, Version};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     task::yield_now,
@@ -75,7 +76,7 @@ impl Pauses {
 
     /// Notes that the process runs, and returns whether a pause has just ended.
     pub(crate) fn has_just_resumed(&self) -> bool {
-        let (now, mut ticks) = (Instant::now(), self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        let (now, mut ticks) = (Instant::now(), self.0.lock());
         if ticks.last.replace(now).is_some_and(|last| now - last > PAUSE_MIN) {
             ticks.resumed = Some(now);
         }
@@ -109,7 +110,7 @@ impl LastRequest {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

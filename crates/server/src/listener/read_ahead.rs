@@ -7,12 +7,13 @@ use std::{
     collections::VecDeque,
     mem,
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Weak},
     task::{Context, Poll, Waker},
 };
 
 use axum::{Error, body::Body};
 use hyper::body::{Body as HttpBody, Bytes, Frame, Incoming, SizeHint};
+use parking_lot::Mutex;
 
 use super::send_queues::SendQueue;
 
@@ -81,8 +82,8 @@ impl ReadAhead {
 
     /// Buffers the frames that wait in the connection.
     pub(crate) fn fill_buffers(&self) {
-        for body in lock(&self.bodies).iter().filter_map(Weak::upgrade) {
-            lock(&body).fill();
+        for body in self.bodies.lock().iter().filter_map(Weak::upgrade) {
+            body.lock().fill();
         }
     }
 
@@ -94,7 +95,7 @@ impl ReadAhead {
             waker: waker.clone(),
             queue: Arc::clone(&self.queue),
         }));
-        let mut bodies = lock(&self.bodies);
+        let mut bodies = self.bodies.lock();
         bodies.retain(|body| body.strong_count() > 0);
         bodies.push(Arc::downgrade(&shared));
         shared
@@ -112,7 +113,7 @@ impl HttpBody for RequestBody {
             Self::Direct {
                 body, has_short_frame, ..
             } => (body, has_short_frame),
-            Self::Shared(shared) => return lock(shared).poll_frame(cx),
+            Self::Shared(shared) => return shared.lock().poll_frame(cx),
             Self::Moving => return Poll::Ready(None),
         };
         let polled = Pin::new(body).poll_frame(cx).map_err(Error::new);
@@ -199,10 +200,6 @@ impl Drop for Buffered {
 
 fn is_short(data: &[u8]) -> bool {
     (1..SHORT_LEN).contains(&data.len())
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

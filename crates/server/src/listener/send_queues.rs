@@ -8,7 +8,7 @@ use std::{
     mem,
     pin::Pin,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, Weak,
+        Arc, Weak,
         atomic::{AtomicU64, AtomicUsize, Ordering},
     },
     task::{Context, Poll},
@@ -21,6 +21,7 @@ use hyper::{
     body::{Body as HttpBody, Buf, Bytes, Frame, SizeHint},
     header::{CACHE_CONTROL, HeaderValue},
 };
+use parking_lot::{Mutex, MutexGuard};
 use quorate_registry::CallerKey;
 use tokio::{sync::Notify, time::sleep};
 
@@ -135,7 +136,7 @@ impl SendQueues {
     }
 
     fn open(&self) -> MutexGuard<'_, BTreeMap<u64, Weak<SendQueue>>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        self.open.lock()
     }
 }
 

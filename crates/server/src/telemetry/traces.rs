@@ -1,10 +1,6 @@
 //! Exports traces to an OTLP collector.
 
-use std::{
-    io,
-    sync::{LazyLock, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{io, sync::LazyLock, time::Duration};
 
 use opentelemetry::{KeyValue, trace::TracerProvider as _};
 use opentelemetry_otlp::{SpanExporter, WithExportConfig as _};
@@ -13,6 +9,7 @@ use opentelemetry_sdk::{
     error::OTelSdkResult,
     trace::{self, Sampler, SdkTracerProvider, SpanData},
 };
+use parking_lot::Mutex;
 use quorate_model::{Counter, Counters};
 use tokio::runtime::{Builder, Runtime};
 use tracing::{Subscriber, level_filters::LevelFilter};
@@ -126,7 +123,7 @@ impl trace::SpanExporter for ReportingExporter {
         let spans = batch.len();
         self.inner.export(batch).await.inspect_err(|error| {
             COUNTERS.failed.add(1);
-            if self.warning.lock().unwrap_or_else(PoisonError::into_inner).allows() {
+            if self.warning.lock().allows() {
                 tracing::warn!(
                     endpoint = self.endpoint,
                     spans,

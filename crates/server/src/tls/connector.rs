@@ -1,12 +1,9 @@
 //! TLS connections to other members.
 
-use std::{
-    io,
-    path::Path,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{io, path::Path, sync::Arc};
 
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use quorate_consensus::{BoxIo, Connector};
 use quorate_model::MemberAddress;
 use quorate_tls::{
@@ -75,7 +72,7 @@ impl PeerConnector {
         };
         let problem = self.explain(&error);
         if !can_fall_back {
-            if is_refusal(&error) && self.refused.lock().unwrap_or_else(PoisonError::into_inner).allows() {
+            if is_refusal(&error) && self.refused.lock().allows() {
                 tracing::warn!(%address, problem, "cannot connect to a member because of TLS");
             }
             return Err(io::Error::other(problem));

@@ -3,12 +3,13 @@
 use std::{
     net::SocketAddr,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use quorate_model::Clock;
 use quorate_registry::ListenerSecurity;
 use quorate_tls::{ClientConfig, ServerConfig, TlsError, TlsMode, Validity, with_cluster_certificate};
@@ -102,7 +103,7 @@ impl ListenerTls {
     /// Counts a connection that was closed because of TLS, and logs it unless there were others recently.
     pub(crate) fn note_failure(&self, client: SocketAddr, problem: &str) {
         self.handshakes_failed.fetch_add(1, Ordering::Relaxed);
-        if self.failed.lock().unwrap_or_else(PoisonError::into_inner).allows() {
+        if self.failed.lock().allows() {
             tracing::warn!(door = self.listener, %client, problem, "closed a connection because of TLS");
         }
     }
@@ -174,6 +175,6 @@ impl ListenerTls {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }

@@ -4,10 +4,11 @@ use std::{
     collections::HashMap,
     io,
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     task::{Context, Poll},
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use quorate_consensus::BoxIo;
 use quorate_model::MemberAddress;
 use tokio::io::{AsyncRead, ReadBuf};
@@ -64,7 +65,7 @@ impl PlainTextPeers {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<MemberAddress, Peer>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -57,8 +57,9 @@ fn alternate_families(ips: Vec<IpAddr>) -> Vec<IpAddr> {
 
 #[cfg(test)]
 mod tests {
-    use std::{future::pending, sync::Mutex};
+    use std::future::pending;
 
+    use parking_lot::Mutex;
     use tokio::time::Instant;
 
     use super::*;
@@ -79,7 +80,7 @@ mod tests {
         let tried = Mutex::new(0);
         let ips = (0..hosts.len()).map(|host| IpAddr::from([10, 0, 0, u8::try_from(host).unwrap()]));
         let connected = connect_first(ips.collect(), |ip| {
-            *tried.lock().unwrap() += 1;
+            *tried.lock() += 1;
             let IpAddr::V4(v4) = ip else {
                 panic!("all hosts have IPv4 addresses")
             };
@@ -98,7 +99,7 @@ mod tests {
         });
         let connected = tokio::time::timeout(Duration::from_secs(60), connected).await;
         let connected = connected.expect("one of the attempts ends");
-        (connected, *tried.lock().unwrap(), started.elapsed())
+        (connected, *tried.lock(), started.elapsed())
     }
 
     #[tokio::test(start_paused = true)]

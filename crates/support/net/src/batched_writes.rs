@@ -145,9 +145,10 @@ impl AsyncWrite for BatchedWrites {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::{Arc, Mutex};
+    use std::sync::Arc;
 
     use futures::{future::poll_fn, poll};
+    use parking_lot::Mutex;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
 
     use super::*;
@@ -167,7 +168,7 @@ mod tests {
     impl AsyncWrite for Recorded {
         fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
             let written = ready!(Pin::new(&mut self.io).poll_write(cx, buf))?;
-            self.writes.lock().unwrap().push(written);
+            self.writes.lock().push(written);
             Poll::Ready(Ok(written))
         }
 
@@ -198,9 +199,9 @@ mod tests {
             connection.write_all(response.as_bytes()).await.unwrap();
             connection.flush().await.unwrap();
         }
-        assert!(writes.lock().unwrap().is_empty());
+        assert!(writes.lock().is_empty());
         assert!(poll!(Box::pin(connection.read_u8())).is_pending());
-        assert_eq!(*writes.lock().unwrap(), [11]);
+        assert_eq!(*writes.lock(), [11]);
         let mut received = [0; 11];
         far.read_exact(&mut received).await.unwrap();
         assert_eq!(&received, b"onetwothree");

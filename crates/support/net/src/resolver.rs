@@ -6,10 +6,11 @@ use std::{
     collections::HashMap,
     fmt, io,
     net::{IpAddr, ToSocketAddrs as _},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     thread,
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, watch},
     time::Instant,
@@ -113,7 +114,7 @@ impl Resolver {
     }
 
     fn pending(&self) -> MutexGuard<'_, HashMap<String, Pending>> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pending.lock()
     }
 }
 
@@ -175,7 +176,7 @@ mod tests {
         let lookup = move |host: &str| {
             started.send(host.to_owned()).unwrap();
             if host != "web" {
-                let _disconnected = ended.lock().unwrap().recv();
+                let _disconnected = ended.lock().recv();
             }
             Ok(vec![Ipv4Addr::LOCALHOST.into()])
         };

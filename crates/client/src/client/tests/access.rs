@@ -27,7 +27,7 @@ async fn every_request_and_stream_contains_the_token() {
     until(&member.renewals.streams, |streams| *streams == 1).await;
     let _watcher = client.watch(&"payments".parse().unwrap(), Filter::default()).open();
     member.watches.wait_for_messages(1, 2).await;
-    let tokens = member.tokens.lock().unwrap();
+    let tokens = member.tokens.lock();
     let expected = format!("Bearer {}", "s3cret".repeat(10));
     assert!(tokens.len() >= 5, "{tokens:?}");
     assert!(
@@ -55,7 +55,7 @@ async fn denied_request_is_not_repeated() {
 async fn denied_watch_ends_with_the_reason() {
     let mut members = MockMembers::default();
     let (client, member) = start(&mut members, &[], 3, 9);
-    *member.watches.refuses.lock().unwrap() = Some(Reason::Unauthenticated);
+    *member.watches.refuses.lock() = Some(Reason::Unauthenticated);
     let mut watcher = client.watch(&"payments".parse().unwrap(), Filter::default()).open();
     let error = timeout(SOON, watcher.next()).await.unwrap().unwrap_err();
     assert!(matches!(error, Error::AccessDenied { .. }), "{error}");

@@ -1,11 +1,8 @@
 //! Paging and following, against a member with scripted responses.
 
-use std::{
-    collections::VecDeque,
-    net::TcpListener,
-    sync::{Arc, Mutex},
-};
+use std::{collections::VecDeque, net::TcpListener, sync::Arc};
 
+use parking_lot::Mutex;
 use quorate_model::MemberAddress;
 use quorate_proto::cluster::governance_server::{Governance, GovernanceServer};
 use tokio::task::JoinSet;
@@ -29,8 +26,8 @@ impl Governance for ScriptedMember {
         let request = request.into_inner();
         let after = request.after_revision.unwrap_or(0);
         let line = format!("{after}/{}/{}", request.page_token, request.page_size);
-        self.requests.lock().unwrap().push(line);
-        self.responses.lock().unwrap().pop_front().unwrap().map(Response::new)
+        self.requests.lock().push(line);
+        self.responses.lock().pop_front().unwrap().map(Response::new)
     }
 
     async fn list_callers(&self, _: Request<pb::ListCallersRequest>) -> Reply<pb::ListCallersResponse> {
@@ -103,7 +100,7 @@ async fn pages_are_joined_in_order_up_to_the_limit() {
     let timeline = client.timeline(&query).await.unwrap().value;
     assert_eq!(revisions(&timeline), [2, 3, 8, 9]);
     assert_eq!((timeline.truncated, timeline.last_revision.get()), (true, 10));
-    assert_eq!(*member.requests.lock().unwrap(), ["0//4", "0/a/2", "0/b/2"]);
+    assert_eq!(*member.requests.lock(), ["0//4", "0/a/2", "0/b/2"]);
 }
 
 #[tokio::test]
@@ -124,5 +121,5 @@ async fn follower_keeps_its_position_through_failures_and_ends_at_a_restore() {
     }
     assert_eq!(follower.next().await.unwrap_err().reason(), Some(Reason::EpochMismatch));
     let expected = "0//1000 5//1000 5/a/1000 5/a/1000 9//1000 9//1000";
-    assert_eq!(member.requests.lock().unwrap().join(" "), expected);
+    assert_eq!(member.requests.lock().join(" "), expected);
 }

@@ -67,7 +67,7 @@ impl Validity {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
+    use parking_lot::Mutex;
 
     use super::*;
 
@@ -79,13 +79,13 @@ mod tests {
 
     impl ManualClock {
         fn advance(&self, time: Duration) {
-            *self.0.lock().unwrap() += time;
+            *self.0.lock() += time;
         }
     }
 
     impl Clock for ManualClock {
         fn now(&self) -> Duration {
-            *self.0.lock().unwrap()
+            *self.0.lock()
         }
 
         fn wall_ms(&self) -> u64 {

@@ -66,13 +66,13 @@ async fn only_a_busy_writer_uses_the_leader_and_a_quiet_one_keeps_one_connection
     let mut running = MockMembers::default();
     let (addresses, members): (Vec<_>, Vec<_>) = (0..3).map(|_| running.start(&[])).unzip();
     for member in &members {
-        *member.header.lock().unwrap() = ResponseHeader {
+        *member.header.lock() = ResponseHeader {
             leader_id: 2,
             leader_address: addresses[1].to_string(),
             ..header(7)
         };
     }
-    let writes = |index: usize| members[index].registrations.lock().unwrap().len();
+    let writes = |index: usize| members[index].registrations.lock().len();
     let client = Client::builder().endpoints(addresses).seed(1).build().unwrap();
     let channels = client.rpc.members.by_preference(false);
     for _ in 0..BURST_MAX {
@@ -102,7 +102,7 @@ async fn calls_move_only_to_current_members_and_keep_one_connection() {
     let mut running = MockMembers::default();
     let (addresses, members): (Vec<_>, Vec<_>) = (0..3).map(|_| running.start(&[])).unzip();
     for (member, staleness_ms) in members.iter().zip([Some(0), Some(0), None]) {
-        *member.header.lock().unwrap() = ResponseHeader {
+        *member.header.lock() = ResponseHeader {
             staleness_ms,
             ..header(7)
         };
@@ -112,7 +112,7 @@ async fn calls_move_only_to_current_members_and_keep_one_connection() {
         client.rpc.move_calls().await;
         write(&client).await;
     }
-    let used = [0, 1, 2].map(|index: usize| !members[index].registrations.lock().unwrap().is_empty());
+    let used = [0, 1, 2].map(|index: usize| !members[index].registrations.lock().is_empty());
     assert_eq!(used, [true, true, false]);
 
     pause();

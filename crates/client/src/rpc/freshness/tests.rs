@@ -21,7 +21,7 @@ impl Cluster {
         let mut running = MockMembers::default();
         let started = staleness_ms.iter().zip(1..).map(|(staleness_ms, id)| {
             let (address, member) = running.start(&[]);
-            let mut header = member.header.lock().unwrap();
+            let mut header = member.header.lock();
             (header.member_id, header.revision, header.staleness_ms) = (id, 5, *staleness_ms);
             drop(header);
             (address, member)
@@ -51,7 +51,7 @@ async fn read_moves_to_the_freshest_member_and_stays() {
         let cluster = Cluster::start(&[own, Some(40_000), Some(best)]);
         let client = cluster.client();
         assert_eq!([read(&client).await, read(&client).await], [3, 3], "{own:?}");
-        assert_eq!(cluster.members[0].consistencies.lock().unwrap().len(), 1);
+        assert_eq!(cluster.members[0].consistencies.lock().len(), 1);
     }
 }
 
@@ -59,7 +59,7 @@ async fn read_moves_to_the_freshest_member_and_stays() {
 async fn current_response_and_status_cause_no_comparison() {
     let cluster = Cluster::start(&[Some(5_000), Some(0)]);
     assert_eq!(read(&cluster.client()).await, 1);
-    cluster.members[0].header.lock().unwrap().staleness_ms = None;
+    cluster.members[0].header.lock().staleness_ms = None;
     cluster.client().status().await.unwrap();
     assert_eq!(cluster.members[1].request_count(), 0);
 }
@@ -67,9 +67,9 @@ async fn current_response_and_status_cause_no_comparison() {
 #[tokio::test]
 async fn stale_response_stands_if_the_others_are_foreign_behind_or_failing() {
     let spoilers: [fn(&MockMember); 3] = [
-        |member| member.header.lock().unwrap().cluster_id = "f".repeat(32),
-        |member| member.header.lock().unwrap().revision = 4,
-        |member| *member.behaviors.lock().unwrap() = [Behavior::Respond, Behavior::Refuse(Reason::Overloaded)].into(),
+        |member| member.header.lock().cluster_id = "f".repeat(32),
+        |member| member.header.lock().revision = 4,
+        |member| *member.behaviors.lock() = [Behavior::Respond, Behavior::Refuse(Reason::Overloaded)].into(),
     ];
     for (spoil, requests) in spoilers.into_iter().zip([1, 1, 2]) {
         let cluster = Cluster::start(&[Some(60_000), Some(9_000)]);
@@ -119,7 +119,7 @@ async fn watch_leaves_a_member_that_becomes_outdated() {
         _ = two.watches.wait_for_messages(1, 2) => (two, one),
     };
     first.watches.send(1, Told::Reset(reset(5, &[]))).await;
-    first.header.lock().unwrap().staleness_ms = Some(6_000);
+    first.header.lock().staleness_ms = Some(6_000);
     first.watches.send(1, progress(5, Some(6_000))).await;
     second.watches.wait_for_messages(1, 2).await;
 }

@@ -44,7 +44,7 @@ impl Cluster {
     /// Lets the members at `indexes` report the member at `leader` as the leader of `term`.
     fn report(&self, indexes: std::ops::Range<usize>, term: u64, leader: usize) {
         for index in indexes {
-            *self.members[index].header.lock().unwrap() = ResponseHeader {
+            *self.members[index].header.lock() = ResponseHeader {
                 member_id: index as u64 + 1,
                 term,
                 leader_id: leader as u64 + 1,
@@ -56,7 +56,7 @@ impl Cluster {
 
     /// Lets member 1 hang. The other members still report it as their leader.
     fn hang(&self) {
-        self.members[0].behaviors.lock().unwrap().extend([Behavior::Hang; 100]);
+        self.members[0].behaviors.lock().extend([Behavior::Hang; 100]);
     }
 
     /// Lets members 2 and 3 elect member 3.
@@ -80,7 +80,7 @@ impl Cluster {
 
     /// Returns the number of registrations that each member has received.
     fn writes(&self) -> Vec<usize> {
-        let counts = self.members.iter().map(|it| it.registrations.lock().unwrap().len());
+        let counts = self.members.iter().map(|it| it.registrations.lock().len());
         counts.collect()
     }
 
@@ -150,7 +150,7 @@ async fn repeatable_request_leaves_a_hanging_leader_after_the_election() {
             cluster.elect(2);
         };
         tokio::join!(send(&client, kind), election).0.unwrap();
-        let received = |index: usize| cluster.members[index].registrations.lock().unwrap().clone();
+        let received = |index: usize| cluster.members[index].registrations.lock().clone();
         assert_eq!([received(1), received(2)].concat(), received(0), "{kind:?}");
 
         for kind in [RequestKind::Write, RequestKind::IdempotentWrite, RequestKind::Read] {
@@ -195,7 +195,7 @@ async fn rejection_after_an_abandoned_attempt_is_an_unknown_outcome() {
     let client = connect(cluster.builder()).await;
     cluster.hang();
     let rejection = Behavior::Refuse(Reason::LimitExceeded);
-    cluster.members[2].behaviors.lock().unwrap().extend([rejection; 100]);
+    cluster.members[2].behaviors.lock().extend([rejection; 100]);
     let election = async {
         eventually(|| cluster.writes()[0] == 1).await;
         let header = ResponseHeader {
@@ -218,7 +218,7 @@ async fn slow_leader_gets_no_duplicate_after_its_reelection_or_an_election_in_an
     cluster.hang();
     cluster.report(1..2, 2, 0);
     cluster.report(2..3, 9, 2);
-    cluster.members[2].header.lock().unwrap().cluster_id = header(8).cluster_id;
+    cluster.members[2].header.lock().cluster_id = header(8).cluster_id;
     tokio::select! {
         result = send(&client, RequestKind::IdempotentWrite) => panic!("the write was repeated: {result:?}"),
         () = eventually(|| cluster.probes() >= 8) => assert_eq!(cluster.writes(), [1, 0, 0]),
@@ -231,7 +231,7 @@ async fn pending_writes_share_one_probe_for_each_member() {
     let client = connect(cluster.builder()).await;
     cluster.hang();
     for member in &cluster.members[1..] {
-        member.behaviors.lock().unwrap().push_back(Behavior::Hang);
+        member.behaviors.lock().push_back(Behavior::Hang);
     }
     let mut writes = JoinSet::new();
     for _ in 0..50 {
@@ -241,7 +241,7 @@ async fn pending_writes_share_one_probe_for_each_member() {
     eventually(|| cluster.probes() >= 2).await;
     let stalled = &client.rpc.members.by_preference(true)[0];
     client.rpc.probe_if_due(stalled, ClusterId::new(7), Duration::ZERO);
-    assert!(client.rpc.probes.lock().unwrap().in_flight.len() <= 2);
+    assert!(client.rpc.probes.lock().in_flight.len() <= 2);
 }
 
 #[tokio::test(start_paused = true)]
@@ -256,7 +256,7 @@ async fn probes_start_late_and_are_rate_limited_for_the_whole_client() {
     rpc.members.record_header(member, &header.try_into().unwrap());
     let known = rpc.members.election();
     let wait = async |time| timeout(time, rpc.leader_changed(member, known.as_deref())).await;
-    let last_started = || rpc.probes.lock().unwrap().last_started;
+    let last_started = || rpc.probes.lock().last_started;
 
     wait(PATIENCE / 2).await.unwrap_err();
     assert_eq!(last_started(), None, "a quick request caused a probe");
@@ -312,7 +312,7 @@ async fn watch_leaves_a_hanging_leader_with_a_write() {
     let election = async {
         eventually(|| channels[0].is_stalled()).await;
         cluster.elect(2);
-        let header = cluster.members[2].header.lock().unwrap().clone();
+        let header = cluster.members[2].header.lock().clone();
         client.rpc.record_header(&channels[2], &header.try_into().unwrap());
     };
     let (result, ()) = tokio::join!(send(&client, RequestKind::IdempotentWrite), election);
@@ -343,7 +343,7 @@ async fn streams_stay_with_a_former_leader_without_an_overdue_request() {
     eventually(|| channels[0].silence() > SILENCE_MIN).await;
 
     cluster.elect(2);
-    let header = cluster.members[1].header.lock().unwrap().clone();
+    let header = cluster.members[1].header.lock().clone();
     client.rpc.record_header(&channels[1], &header.try_into().unwrap());
     assert!(!replacements.has_changed().unwrap());
     let first = &client.rpc.members.by_preference(false)[0];
@@ -365,7 +365,7 @@ async fn silent_follower_causes_fewer_probes_than_a_silent_leader() {
         let (known, first) = (rpc.members.election(), Instant::now() + PATIENCE);
         let waiting = rpc.leader_changed(member, known.as_deref());
         timeout(PATIENCE + INTERVAL * 7 / 2, waiting).await.unwrap_err();
-        let last = rpc.probes.lock().unwrap().last_started;
+        let last = rpc.probes.lock().last_started;
         assert_eq!(last, Some(first + INTERVAL * further_probes), "leader {leader_id}");
     }
 }

@@ -193,8 +193,8 @@ fn report_members(member: &MockMember, members: &[(u64, &MemberAddress)], leader
         voter: true,
         ..Default::default()
     });
-    *member.members.lock().unwrap() = members.collect();
-    *member.header.lock().unwrap() = ResponseHeader {
+    *member.members.lock() = members.collect();
+    *member.header.lock() = ResponseHeader {
         leader_id: leader.0,
         leader_address: leader.1.to_string(),
         ..header(7)
@@ -226,7 +226,7 @@ async fn client_with_one_endpoint_discovers_the_leader_and_new_members() {
         "expected one read and one request for the member list"
     );
     register(&client).await.unwrap();
-    assert_eq!(leader.registrations.lock().unwrap().len(), 1);
+    assert_eq!(leader.registrations.lock().len(), 1);
     old.stop().await;
     for _ in 0..3 {
         client.list_services().await.unwrap();
@@ -257,7 +257,7 @@ async fn unreachable_leader_is_skipped() {
     for _ in 0..3 {
         register(&client).await.unwrap();
     }
-    assert_eq!(member.registrations.lock().unwrap().len(), 3);
+    assert_eq!(member.registrations.lock().len(), 3);
 }
 
 #[tokio::test]

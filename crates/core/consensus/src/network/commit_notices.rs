@@ -1,10 +1,9 @@
 //! Commit notices: requests on a replication stream that only announce the commit index, and get no response unless
 //! they fail. The response would repeat the previous one, and wake the leader for each follower and write.
 
-use std::{
-    collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::VecDeque, sync::Arc};
+
+use parking_lot::{Mutex, MutexGuard};
 
 /// The response metadata with which a follower accepts notices. Versions before 0.4.0 respond to every request.
 pub(super) const ACCEPTED: &str = "quorate-commit-notices";
@@ -25,7 +24,7 @@ impl ReceivedRequests {
     }
 
     fn lock(&self) -> MutexGuard<'_, VecDeque<bool>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,13 +1,9 @@
 //! Requests between members besides the raft protocol: forwarded commands, read-index requests, and requests to join.
 
-use std::{
-    collections::BTreeMap,
-    fmt,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use quorate_model::{FeatureLevel, Identity, JoinNonce, LogIndex, MemberAddress, MemberId, Revision};
 use quorate_proto::peer as pb;
 use quorate_state::Outcome;
@@ -248,7 +244,7 @@ impl PeerChannels {
     }
 
     fn channel(&self, target: u64, purpose: ChannelPurpose, address: &MemberAddress) -> Channel {
-        let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut channels = self.channels.lock();
         match channels.get(&(target, purpose)) {
             Some((existing, channel)) if existing == address => channel.clone(),
             _ => {
@@ -408,16 +404,16 @@ mod tests {
         };
         let members = Arc::new(Mutex::new(vec![2, 3]));
         let existing = Arc::clone(&members);
-        let is_member = Box::new(move |id| existing.lock().unwrap().contains(&id));
+        let is_member = Box::new(move |id| existing.lock().contains(&id));
         let locator = Locator::new(sender.identity, Arc::new(Nowhere), Vec::new());
         let channels = PeerChannels::new(sender, locator, is_member);
         let address = "127.0.0.1:7400".parse().unwrap();
-        let linked = || -> Vec<u64> { channels.channels.lock().unwrap().keys().map(|(id, _)| *id).collect() };
+        let linked = || -> Vec<u64> { channels.channels.lock().keys().map(|(id, _)| *id).collect() };
         for id in [2, 3] {
             channels.channel(id, ChannelPurpose::Requests, &address);
         }
         assert_eq!(linked(), [2, 3]);
-        *members.lock().unwrap() = vec![3, 4];
+        *members.lock() = vec![3, 4];
         channels.channel(3, ChannelPurpose::Requests, &address);
         assert_eq!(linked(), [2, 3], "a channel was dropped although none was added");
         channels.channel(4, ChannelPurpose::Requests, &address);

@@ -6,9 +6,10 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
 
+use parking_lot::Mutex;
 use quorate_model::{ClusterId, Identity, MemberAddress, MemberId, limits};
 use quorate_proto::status::Reason;
 use tonic::{
@@ -115,8 +116,8 @@ impl SenderAddresses {
         }
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<MemberId, String>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> parking_lot::MutexGuard<'_, BTreeMap<MemberId, String>> {
+        self.0.lock()
     }
 }
 
@@ -134,7 +135,7 @@ impl CheckIdentity {
 
     /// Logs each problem once, up to the maximum number.
     fn log_once(&self, problem: &str) {
-        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = self.logged.lock();
         if logged.len() < LOGGED_MAX && logged.insert(problem.to_owned()) {
             tracing::warn!(
                 problem,
@@ -267,7 +268,7 @@ mod tests {
     #[test]
     fn each_problem_is_logged_once_up_to_a_limit() {
         let check = check(identity(7, 2));
-        let logged = || check.logged.lock().unwrap().len();
+        let logged = || check.logged.lock().len();
         let call = |cluster| {
             check.clone().call(request_from(identity(cluster, 1), 2)).unwrap_err();
         };

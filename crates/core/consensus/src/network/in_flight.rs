@@ -9,13 +9,11 @@
 
 use std::{
     collections::VecDeque,
-    sync::{
-        Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::atomic::{AtomicBool, Ordering},
 };
 
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::type_config::{LogId, TypeConfig};
 
@@ -66,7 +64,7 @@ impl InFlight {
     }
 
     fn ends(&self) -> MutexGuard<'_, VecDeque<Option<LogId>>> {
-        self.ends.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ends.lock()
     }
 }
 

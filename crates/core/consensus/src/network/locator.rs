@@ -12,13 +12,14 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     io,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
 
 use futures::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
 use quorate_model::{Identity, MemberAddress, MemberId, MemberName};
 use quorate_net::Backoff;
 use tokio::sync::Notify;
@@ -303,7 +304,7 @@ impl Locator {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Location>> {
-        self.0.locations.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.locations.lock()
     }
 }
 

@@ -2,9 +2,8 @@
 //!
 //! A call for each batch also costs headers, trailers, a second write to the socket, and new tasks on both members.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use futures::{FutureExt as _, StreamExt as _, stream};
+use parking_lot::{Mutex, MutexGuard};
 use quorate_model::MemberAddress;
 use quorate_proto::peer as pb;
 use tokio::sync::mpsc;
@@ -80,6 +79,6 @@ impl ProposalStreams {
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<ProposalStream>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

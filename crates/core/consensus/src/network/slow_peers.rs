@@ -1,11 +1,8 @@
 //! Log lines about peers that do not respond in time, with the settings that allow for a slow network.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use quorate_model::MemberLabel;
 use tokio::time::Instant;
 
@@ -35,7 +32,7 @@ impl SlowPeers {
     }
 
     fn is_due(&self, member: u64) -> bool {
-        let mut logged = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = self.0.lock();
         if logged.get(&member).is_some_and(|at| at.elapsed() < LOGGED_EVERY) {
             return false;
         }

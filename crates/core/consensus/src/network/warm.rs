@@ -5,11 +5,12 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
 use openraft::AsyncRuntime as _;
+use parking_lot::{Mutex, MutexGuard};
 use quorate_model::MemberAddress;
 use tokio::time::Instant;
 use tonic::transport::Channel;
@@ -50,7 +51,7 @@ impl WarmChannels {
 
     /// Returns the connection to `target`, or a new one if it is closed or hangs.
     pub(super) fn get(&self, target: u64, connector: &Arc<dyn Connector>, address: &MemberAddress) -> Arc<WarmChannel> {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.lock();
         let existing = open.get(&target).and_then(Weak::upgrade);
         if let Some(existing) = existing.filter(|existing| existing.address == *address && !existing.hangs()) {
             return existing;
@@ -94,7 +95,7 @@ impl WarmChannel {
     }
 
     fn waiting_since(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.waiting_since.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting_since.lock()
     }
 }
 
@@ -137,7 +138,7 @@ mod tests {
         );
         tokio::time::sleep(IDLE_TIMEOUT).await;
         assert_eq!(
-            channels.open.lock().unwrap()[&2].strong_count(),
+            channels.open.lock()[&2].strong_count(),
             0,
             "the idle connection is still open"
         );

@@ -2,9 +2,11 @@
 
 use std::{
     pin::Pin,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     task::{Context, Poll, Waker},
 };
+
+use parking_lot::Mutex;
 
 /// Pauses all tasks behind it while it is closed. Cheap to clone; all clones are the same gate.
 #[derive(Debug, Clone, Default)]
@@ -60,7 +62,7 @@ impl Gate {
     }
 
     fn with<T>(&self, work: impl FnOnce(&mut State) -> T) -> T {
-        work(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        work(&mut self.0.lock())
     }
 }
 

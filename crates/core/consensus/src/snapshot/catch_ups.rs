@@ -1,10 +1,8 @@
 //! The members that catch up from a snapshot. Without the entries after that snapshot, they would need the next one.
 
-use std::{
-    collections::BTreeMap,
-    ops::Range,
-    sync::{Mutex, PoisonError},
-};
+use std::{collections::BTreeMap, ops::Range};
+
+use parking_lot::Mutex;
 
 /// The last index in the snapshot of each such member.
 #[derive(Debug, Default)]
@@ -13,14 +11,14 @@ pub(crate) struct CatchUps(Mutex<BTreeMap<u64, u64>>);
 impl CatchUps {
     /// Records an attempt to send a snapshot. Attempts for a dead member use the newest snapshot, and so keep no entries.
     pub(crate) fn begin(&self, member: u64, snapshot: u64) {
-        (self.0.lock().unwrap_or_else(PoisonError::into_inner)).insert(member, snapshot);
+        (self.0.lock()).insert(member, snapshot);
     }
 
     /// The first of the `optional` entries that a member needs, or else their end. Forgets the members that have caught
     /// up, that need older entries, or that are not in `matched`, which has the last index of each follower.
     pub(crate) fn first_needed(&self, optional: Range<u64>, matched: &BTreeMap<u64, u64>) -> u64 {
         let mut first = optional.end;
-        (self.0.lock().unwrap_or_else(PoisonError::into_inner)).retain(|member, snapshot| {
+        (self.0.lock()).retain(|member, snapshot| {
             let Some(&matched) = matched.get(member) else {
                 return false;
             };
@@ -61,6 +59,6 @@ mod tests {
         catch_ups.begin(2, 100);
         catch_ups.begin(3, 200);
         assert_eq!(catch_ups.first_needed(102..300, &[(2, 0)].into()), 300);
-        assert!(catch_ups.0.lock().unwrap().is_empty());
+        assert!(catch_ups.0.lock().is_empty());
     }
 }

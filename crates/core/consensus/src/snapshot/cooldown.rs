@@ -1,11 +1,8 @@
 //! The cooldown after a snapshot did not fit the disk.
 
-use std::{
-    io,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{io, sync::Arc, time::Duration};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 /// Time until the next attempt. Each attempt may write most of the state before the disk is full and it fails.
@@ -50,7 +47,7 @@ impl FullDiskCooldown {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.until.lock().unwrap_or_else(PoisonError::into_inner)
+        self.until.lock()
     }
 }
 

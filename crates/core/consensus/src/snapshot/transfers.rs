@@ -3,11 +3,12 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, PoisonError, Weak,
+        Arc, Weak,
         atomic::{AtomicU64, Ordering},
     },
 };
 
+use parking_lot::Mutex;
 use quorate_model::MemberId;
 
 /// The latest transfer to each member.
@@ -27,14 +28,14 @@ impl SnapshotTransfers {
     pub(crate) fn begin(&self, target: u64, chunks: u64) -> Arc<Transfer> {
         let sent = AtomicU64::new(0);
         let transfer = Arc::new(Transfer { chunks, sent });
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         all.retain(|_, other| other.strong_count() > 0);
         all.insert(target, Arc::downgrade(&transfer));
         transfer
     }
 
     pub(crate) fn percentages(&self) -> BTreeMap<MemberId, u32> {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = self.0.lock();
         let running = all.iter().filter_map(|(id, transfer)| {
             let transfer = transfer.upgrade()?;
             let percent = (transfer.sent.load(Ordering::Relaxed) * 100).checked_div(transfer.chunks)?;

@@ -1,13 +1,10 @@
 //! A `grpc.health.v1` request on a connection of its own.
 
-use std::{
-    io,
-    net::IpAddr,
-    sync::{Mutex, PoisonError},
-};
+use std::{io, net::IpAddr};
 
 use http::{Uri, uri::Scheme};
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use quorate_model::{Address, AddressKind, Endpoint, GrpcProbe, GrpcServiceName};
 use tonic::{Code, transport};
 use tonic_health::pb::{HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient};
@@ -73,7 +70,7 @@ async fn channel(io: BoxIo, origin: Uri) -> Result<transport::Channel, transport
     let once = Mutex::new(Some(TokioIo::new(io)));
     let connector = tower::service_fn(move |_uri: Uri| {
         // A second connection is requested only if the first was lost, which is a result too.
-        let io = once.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let io = once.lock().take();
         std::future::ready(io.ok_or_else(|| io::Error::from(io::ErrorKind::ConnectionAborted)))
     });
     // Without a TLS of its own, tonic connects only to `http`; the origin is used for requests alone.

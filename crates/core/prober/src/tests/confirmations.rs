@@ -2,14 +2,12 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{
-        Mutex,
-        atomic::{AtomicUsize, Ordering},
-    },
+    sync::atomic::{AtomicUsize, Ordering},
     time::Duration,
 };
 
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use quorate_model::{CheckOutput, Health, InstanceId, MemberId, Pace, PaceParts, Verdict};
 use tokio::time::sleep;
 
@@ -51,7 +49,7 @@ pub(super) struct ScriptedPeers {
 impl ScriptedPeers {
     fn set(&self, peers: &[Peer]) {
         let ids = (2_u64..).map(|id| id.try_into().unwrap());
-        *self.members.lock().unwrap() = ids.zip(peers.iter().copied()).collect();
+        *self.members.lock() = ids.zip(peers.iter().copied()).collect();
     }
 
     fn requests(&self) -> usize {
@@ -59,19 +57,19 @@ impl ScriptedPeers {
     }
 
     fn substitutes(&self) -> Vec<u64> {
-        let substitutes = self.substitutes.lock().unwrap();
+        let substitutes = self.substitutes.lock();
         substitutes.values().flatten().map(|member| member.get()).collect()
     }
 }
 
 impl Peers for ScriptedPeers {
     fn candidates(&self, _: &CheckTarget) -> Vec<MemberId> {
-        self.members.lock().unwrap().keys().copied().collect()
+        self.members.lock().keys().copied().collect()
     }
 
     fn probe<'a>(&'a self, member: MemberId, target: &'a CheckTarget) -> BoxFuture<'a, Confirmation> {
         self.requests.fetch_add(1, Ordering::SeqCst);
-        let peer = self.members.lock().unwrap()[&member];
+        let peer = self.members.lock()[&member];
         Box::pin(async move {
             sleep(Duration::from_millis(member.get())).await;
             match peer {
@@ -88,7 +86,7 @@ impl Peers for ScriptedPeers {
 
     fn set_substitute(&self, target: &CheckTarget, substitute: Option<MemberId>) {
         let id = target.instance.key().id.clone();
-        self.substitutes.lock().unwrap().insert(id, substitute);
+        self.substitutes.lock().insert(id, substitute);
     }
 }
 

@@ -6,7 +6,7 @@ use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
     pin::Pin,
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     task::{Context, Poll},
@@ -14,6 +14,7 @@ use std::{
 };
 
 use futures::{FutureExt as _, future::BoxFuture};
+use parking_lot::Mutex;
 use quorate_model::{
     Availability, Check, Checks, Clock, Endpoint, Generation, Health, Instance, InstanceKey, InstanceParts,
     InstanceSpec, Pace, PaceParts, Port, Probe, Revision, SpecParts, Vantage, Verdict,
@@ -232,12 +233,7 @@ impl Target {
     /// The result of a confirmation by a member that may probe all addresses.
     pub(super) async fn confirm(&self) -> Confirmation {
         let script = Arc::new(Script::default());
-        script
-            .state
-            .lock()
-            .unwrap()
-            .behaviors
-            .insert(self.number, self.behavior);
+        script.state.lock().behaviors.insert(self.number, self.behavior);
         let config = ProbeConfig {
             dial: Arc::new(ScriptedDial(script)),
             policy: ProbePolicy::default()
@@ -359,7 +355,7 @@ impl Rig {
     }
 
     pub(super) fn set_targets_of_assignment(&self, revision: u64, targets: &[Target]) {
-        let mut state = self.script.state.lock().unwrap();
+        let mut state = self.script.state.lock();
         for target in targets {
             state.behaviors.insert(target.number, target.behavior);
         }
@@ -374,7 +370,7 @@ impl Rig {
     }
 
     pub(super) fn set_behavior(&self, number: u16, behavior: Behavior) {
-        self.script.state.lock().unwrap().behaviors.insert(number, behavior);
+        self.script.state.lock().behaviors.insert(number, behavior);
     }
 
     pub(super) fn set_leader_confirmed(&self, confirmed: bool) {
@@ -421,28 +417,28 @@ impl Rig {
     }
 
     pub(super) fn probe_count(&self, number: u16) -> usize {
-        let state = self.script.state.lock().unwrap();
+        let state = self.script.state.lock();
         state.probes.iter().filter(|probed| **probed == number).count()
     }
 
     pub(super) fn total_probe_count(&self) -> usize {
-        self.script.state.lock().unwrap().probes.len()
+        self.script.state.lock().probes.len()
     }
 
     /// The targets in the order in which they were probed.
     pub(super) fn probe_order(&self) -> Vec<u16> {
-        self.script.state.lock().unwrap().probes.clone()
+        self.script.state.lock().probes.clone()
     }
 
     /// Connections to a target that are open or being opened.
     pub(super) fn open_connections(&self, number: u16) -> usize {
-        let state = self.script.state.lock().unwrap();
+        let state = self.script.state.lock();
         state.open.get(&number).copied().unwrap_or_default()
     }
 
     /// The highest number of connections that were open at the same time.
     pub(super) fn max_open_connections(&self) -> usize {
-        self.script.state.lock().unwrap().max_open
+        self.script.state.lock().max_open
     }
 }
 
@@ -460,7 +456,7 @@ impl Dial for ScriptedDial {
         let [_, _, high, low] = ip.octets();
         let number = u16::from_be_bytes([high, low]);
         let open = OpenConnection::new(&self.0, number);
-        let behavior = self.0.state.lock().unwrap().behaviors[&number];
+        let behavior = self.0.state.lock().behaviors[&number];
         async move {
             match behavior {
                 Behavior::Accept => Ok(Box::pin(IdleConnection { _open: open }) as BoxIo),
@@ -480,7 +476,7 @@ impl Dial for ScriptedDial {
 
 impl OpenConnection {
     fn new(script: &Arc<Script>, number: u16) -> Self {
-        let mut state = script.state.lock().unwrap();
+        let mut state = script.state.lock();
         state.probes.push(number);
         *state.open.entry(number).or_default() += 1;
         state.all_open += 1;
@@ -496,7 +492,7 @@ impl OpenConnection {
 
 impl Drop for OpenConnection {
     fn drop(&mut self) {
-        let mut state = self.script.state.lock().unwrap();
+        let mut state = self.script.state.lock();
         *state.open.entry(self.number).or_default() -= 1;
         state.all_open -= 1;
     }

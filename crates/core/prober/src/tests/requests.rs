@@ -7,11 +7,12 @@ mod tls;
 use std::{
     io,
     net::{IpAddr, SocketAddr},
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::Duration,
 };
 
 use futures::{FutureExt as _, future::BoxFuture};
+use parking_lot::Mutex;
 use quorate_model::{
     Check, Clock, Endpoint, GrpcProbe, HttpProbe, HttpProbeParts, Pace, PaceParts, Probe, ProbeHeaders, StatusRange,
     Tls,
@@ -60,11 +61,11 @@ impl Dial for SingleConnection {
     }
 
     fn connect(&self, address: SocketAddr) -> BoxFuture<'static, io::Result<BoxIo>> {
-        self.dialed.lock().unwrap().push(address);
+        self.dialed.lock().push(address);
         if self.unresponsive == Some(address.ip()) {
             return std::future::pending().boxed();
         }
-        let io = self.io.lock().unwrap().take();
+        let io = self.io.lock().take();
         let io = io.map(|io| Box::pin(io) as BoxIo);
         std::future::ready(io.ok_or_else(|| io::ErrorKind::ConnectionRefused.into())).boxed()
     }
@@ -192,7 +193,7 @@ async fn member_confirms_no_probe_of_an_address_that_it_refuses() {
         prober.confirm(&target("127.0.0.1", Probe::Tcp)).await,
         Confirmation::Unavailable
     );
-    assert_eq!(*dialed.lock().unwrap(), []);
+    assert_eq!(*dialed.lock(), []);
     assert_eq!(
         prober.confirm(&target("10.0.0.1", Probe::Tcp)).await,
         Confirmation::NoResponse
@@ -394,14 +395,14 @@ async fn host_name_that_resolves_to_a_refused_address_is_not_dialed() {
         unknown.output.as_str().starts_with("cannot resolve unknown.example"),
         "{unknown:?}"
     );
-    assert_eq!(*dialed.lock().unwrap(), []);
+    assert_eq!(*dialed.lock(), []);
 
     let result = probe("both.example").await;
     assert!(
         result.output.as_str().starts_with("cannot connect to 10.0.0.2:8080"),
         "{result:?}"
     );
-    assert_eq!(*dialed.lock().unwrap(), [SocketAddr::from(([10, 0, 0, 2], 8080))]);
+    assert_eq!(*dialed.lock(), [SocketAddr::from(([10, 0, 0, 2], 8080))]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -419,5 +420,5 @@ async fn unresponsive_and_refused_addresses_of_a_host_are_skipped() {
         .await;
     assert_result(&result, true, "connected");
     let expected = [unresponsive, good].map(|ip| SocketAddr::from((ip, 8080)));
-    assert_eq!(*dialed.lock().unwrap(), expected);
+    assert_eq!(*dialed.lock(), expected);
 }

@@ -2,9 +2,10 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{Arc, Weak},
 };
 
+use parking_lot::Mutex;
 use quorate_model::{LeaseId, Permission, Revision, ServiceAction};
 use quorate_state::{LeaseRecord, State};
 
@@ -45,7 +46,7 @@ impl LoadReporter {
         if !grants.allows(&Permission::AnyService(ServiceAction::Register).into()) {
             return leases;
         }
-        let mut allowed = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut allowed = self.0.lock();
         let rules = state.access().narrowed_at();
         if allowed.rules != rules {
             allowed.rules = rules;

@@ -4,10 +4,10 @@ use std::{
     collections::HashMap,
     hash::{BuildHasher as _, RandomState},
     net::IpAddr,
-    sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use quorate_model::TokenId;
 use quorate_state::State;
 
@@ -137,7 +137,7 @@ impl RefusedCallers {
     }
 
     fn records(&self) -> MutexGuard<'_, Records> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

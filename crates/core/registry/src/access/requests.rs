@@ -1,6 +1,6 @@
 //! Requests about access control: enforcement, roles and tokens.
 
-use std::{collections::BTreeSet, num::NonZeroU64, sync::PoisonError, time::Duration};
+use std::{collections::BTreeSet, num::NonZeroU64, time::Duration};
 
 use quorate_model::{
     AnyRule, ClusterAction, Consistency, MemberId, PageRequest, Permission, Role, RoleCondition, RoleName, Token,
@@ -222,7 +222,7 @@ impl CallerRegistry {
         time_left: Duration,
     ) -> Result<WithHeader<(Token, TokenText, Effect)>, Error> {
         let text = chosen.unwrap_or_else(|| {
-            let mut secrets = self.shared.secrets.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut secrets = self.shared.secrets.lock();
             TokenText::new(TokenId::from_random(secrets.random()), secrets.random())
         });
         let now_ms = self.shared.clock.wall_ms();
@@ -268,7 +268,7 @@ impl CallerRegistry {
             let (id, created_at_ms) = if let Some(stored) = &stored {
                 (stored.id, stored.created_at_ms)
             } else {
-                let mut secrets = self.shared.secrets.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut secrets = self.shared.secrets.lock();
                 (TokenId::from_random(secrets.random()), self.shared.clock.wall_ms())
             };
             let token = Token::new(

@@ -1,10 +1,8 @@
 //! Corrects the estimates for callers whose commands take longer to apply than estimated.
 
-use std::{
-    collections::HashMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, time::Duration};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::CallerKey;
 
@@ -43,7 +41,7 @@ impl Corrections {
     }
 
     fn averages(&self) -> MutexGuard<'_, HashMap<CallerKey, Duration>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -2,12 +2,9 @@
 //!
 //! Such an entry takes longer than a share, and cannot be interrupted. The timeline then needs longer than the entry did.
 
-use std::{
-    collections::HashMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, time::Duration};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep_until};
 
 use crate::CallerKey;
@@ -37,6 +34,6 @@ impl Rests {
     }
 
     fn ends(&self) -> MutexGuard<'_, HashMap<CallerKey, Instant>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

@@ -3,12 +3,9 @@
 //! A measurement arrives only after the commands before it are in the log. So a team begins with a small window, which
 //! follows its measurements, as the congestion window of TCP does. See docs/adr/0060-cost-of-writes.md.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::{Admission, CallerKey, FairQueue};
@@ -79,15 +76,15 @@ impl Windows {
 
     /// Gives each team the places of a first window beside its commands in flight.
     pub(super) fn reopen(&self) {
-        for window in lock(&self.0).windows.values() {
-            window.resize(&mut lock(&window.size), window.queue.used() + FIRST_SIZE);
+        for window in self.0.lock().windows.values() {
+            window.resize(&mut window.size.lock(), window.queue.used() + FIRST_SIZE);
         }
     }
 
     fn window_of(&self, team: CallerKey) -> Arc<Window> {
-        let (mut teams, now) = (lock(&self.0), Instant::now());
+        let (mut teams, now) = (self.0.lock(), Instant::now());
         if teams.swept_at.is_none_or(|at| now >= at + UNUSED_TIME) {
-            let is_needed = |window: &Arc<Window>| Arc::strong_count(window) > 1 || !lock(&window.size).is_unused(now);
+            let is_needed = |window: &Arc<Window>| Arc::strong_count(window) > 1 || !window.size.lock().is_unused(now);
             teams.windows.retain(|_, window| is_needed(window));
             teams.swept_at = Some(now);
         }
@@ -95,10 +92,6 @@ impl Windows {
         window.note_use(now);
         Arc::clone(window)
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 // === impl Window ===
@@ -116,7 +109,7 @@ impl Window {
 
     /// Takes unused places back, so that an earlier burst earns no credit for a later burst.
     fn note_use(&self, now: Instant) {
-        let (mut size, occupied) = (lock(&self.size), self.queue.used());
+        let (mut size, occupied) = (self.size.lock(), self.queue.used());
         if 2 * occupied >= size.places {
             size.used_at = now;
         } else if size.is_unused(now) {
@@ -144,7 +137,7 @@ impl Size {
 impl Place {
     /// Adapts the window to the time that the leader needed to apply the command.
     pub(super) fn record(&self, apply_time: Duration) {
-        let (window, mut size) = (&self.window, lock(&self.window.size));
+        let (window, mut size) = (&self.window, self.window.size.lock());
         // The window shrinks in proportion to the time, so that few costly commands outweigh many cheap commands.
         let surplus = size.places as u128 * apply_time.as_micros() / APPLY_TIME_MAX.as_micros();
         let places = match usize::try_from(surplus).unwrap_or(usize::MAX).min(size.places / 2) {
@@ -164,7 +157,7 @@ impl Place {
 
     /// Takes back the growth of the window, because the command got no result, possibly behind costly commands.
     pub(super) fn record_loss(&self) {
-        let mut size = lock(&self.window.size);
+        let mut size = self.window.size.lock();
         let places = size.places.min(FIRST_SIZE);
         self.window.resize(&mut size, places);
     }

@@ -3,10 +3,10 @@
 use std::{
     collections::{BTreeMap, btree_map::Entry},
     hash::{DefaultHasher, Hash, Hasher as _},
-    sync::{Mutex, PoisonError},
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng};
 
 /// Round-robin counters: some hundred KiB. Beyond that, each new counter replaces an old one. A query whose counter was
@@ -35,7 +35,7 @@ impl PickState {
     }
 
     pub(crate) fn random(&self) -> u64 {
-        self.rng.lock().unwrap_or_else(PoisonError::into_inner).random()
+        self.rng.lock().random()
     }
 
     /// A random duration shorter than `max`; zero if `max` is zero.
@@ -52,7 +52,7 @@ impl PickState {
         let mut hasher = DefaultHasher::new();
         query.hash(&mut hasher);
         let hash = hasher.finish();
-        let mut counters = self.counters.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counters = self.counters.lock();
         if counters.len() >= self.counters_max && !counters.contains_key(&hash) {
             // The next one in the order of hashes, which is as good as a random one.
             let replaced = counters.range(hash..).next().or_else(|| counters.iter().next());
@@ -104,7 +104,7 @@ mod tests {
         };
         for query in 0..100 {
             pick_state.next_turn(&query);
-            assert!(pick_state.counters.lock().unwrap().len() <= 3);
+            assert!(pick_state.counters.lock().len() <= 3);
         }
         let last = pick_state.next_turn(&99);
         let next = pick_state.next_turn(&99);

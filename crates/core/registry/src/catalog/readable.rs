@@ -2,11 +2,12 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
 use async_recursion::async_recursion as boxed;
+use parking_lot::Mutex;
 use quorate_model::{
     CheckName, Consistency, FeatureLevel, Filter, Incarnation, Include, InstanceKey, InstanceSpec, LeaseId,
     NamespaceName, Owner, Permission, ReadableServices, ResolvedInstance, Revision, ServiceAction, ServiceKey,
@@ -187,7 +188,7 @@ impl ReadableCatalog {
         let instance = Arc::clone(service.get(&key.id)?);
         let compute = || self.state.effective_states(service.key());
         let standing = if service.has_standby() || service.has_demoted() || self.state.raised_guard_count() > 0 {
-            let mut failovers = self.failovers.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut failovers = self.failovers.lock();
             let states = failovers.entry(service.key().clone()).or_insert_with(compute);
             states.effective_state(&instance)
         } else {

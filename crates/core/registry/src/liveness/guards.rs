@@ -1,6 +1,6 @@
 //! Guard requests: list, raise and drop.
 
-use std::{sync::PoisonError, time::Duration};
+use std::time::Duration;
 
 use quorate_model::{Consistency, GuardScope, GuardTime, Permission, ReadableServices};
 use quorate_state::{Command, Effect, Outcome, State};
@@ -36,7 +36,7 @@ impl CallerRegistry {
         if readable == ReadableServices::All {
             return all;
         }
-        let mut counts = self.shared.guard_counts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.shared.guard_counts.lock();
         counts.count(state, &readable)
     }
 

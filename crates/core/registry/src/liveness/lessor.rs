@@ -27,7 +27,7 @@ mod wheel;
 
 use std::{
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -35,6 +35,7 @@ use std::{
 
 use async_recursion::async_recursion as boxed;
 use futures::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
 use quorate_consensus::{
     Consensus, RenewalError, RenewalHandler, RenewalReplication, RenewalSnapshot, ReplicationOutcome,
 };
@@ -259,7 +260,7 @@ impl RenewalHandler for Lessor {
 
 impl Shared {
     fn table(&self) -> MutexGuard<'_, LeaseTable> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.lock()
     }
 
     /// Returns whether any holder has ever reported a load.

@@ -1,10 +1,8 @@
 //! The time since this member became the leader. Before that, it received no responses of the other members.
 
-use std::{
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::time::Duration;
 
+use parking_lot::Mutex;
 use quorate_model::Term;
 
 /// The first time at which this member was seen as the leader of a term.
@@ -19,7 +17,7 @@ pub(super) struct LeaderTerm {
 impl LeaderTerm {
     /// The time for which this member has led in `term`, since the first call for that term.
     pub(super) fn led_for(&self, term: Term, now: Duration) -> Duration {
-        let mut start = self.start.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut start = self.start.lock();
         match *start {
             Some((current, at)) if current == term => now.saturating_sub(at),
             Some(_) | None => {
@@ -31,7 +29,7 @@ impl LeaderTerm {
 
     /// Records that this member is not the leader.
     pub(super) fn end(&self) {
-        *self.start.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.start.lock() = None;
     }
 }
 

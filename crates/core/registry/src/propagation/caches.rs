@@ -2,10 +2,10 @@
 
 use std::{
     collections::{HashMap, VecDeque},
-    sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use quorate_model::{NamespaceName, ReadableServices, Revision, ServiceKey, WatchScope, client_bounds};
 
 /// The revisions whose time is kept: one for each second of the longest barrier.
@@ -119,7 +119,7 @@ impl Caches {
     }
 
     fn lock(&self) -> MutexGuard<'_, Tables> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

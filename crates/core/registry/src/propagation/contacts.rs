@@ -1,11 +1,8 @@
 //! When this member has last heard from each member, also from those that were removed recently.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
+use parking_lot::{Mutex, MutexGuard};
 use quorate_model::MemberId;
 
 /// Times are on the clock of this member.
@@ -55,6 +52,6 @@ impl Contacts {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<MemberId, Contact>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

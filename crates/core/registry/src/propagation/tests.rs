@@ -3,11 +3,12 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
 };
 
+use parking_lot::Mutex;
 use quorate_consensus::PropagationHandler as _;
 use quorate_model::{Epoch, ServiceKey, WatchScope, client_bounds};
 use tokio::time::{Instant, sleep};
@@ -104,7 +105,7 @@ impl FakeSessions {
     }
 
     fn change(&self, action: impl FnOnce(&mut Vec<(WrittenScope, LaggingSession)>)) {
-        action(&mut self.all.lock().unwrap());
+        action(&mut self.all.lock());
         self.changes.send_modify(|count| *count += 1);
     }
 }
@@ -120,12 +121,12 @@ impl WatchSessions for FakeSessions {
             *self.reached.borrow() >= revision,
             "progress markers would contain an older revision"
         );
-        self.progress_requests.lock().unwrap().push(revision);
+        self.progress_requests.lock().push(revision);
     }
 
     fn progress(&self, scope: &WrittenScope, revision: Revision, elsewhere: &[SessionId]) -> AckStatus {
         self.checks.fetch_add(1, Ordering::Relaxed);
-        let all = self.all.lock().unwrap();
+        let all = self.all.lock();
         let affected = all.iter().filter(|(watched, _)| {
             matches!((watched, scope), (WrittenScope::Services(a), WrittenScope::Services(b)) if a.overlaps(b))
         });
@@ -139,7 +140,7 @@ impl WatchSessions for FakeSessions {
             lagging: waiting,
             may_be_incomplete: self.is_incomplete.load(Ordering::Relaxed),
             applied_in: Duration::ZERO,
-            restarted_ago: self.restarted_at.lock().unwrap().map(|at| at.elapsed()),
+            restarted_ago: self.restarted_at.lock().map(|at| at.elapsed()),
         }
     }
 
@@ -167,19 +168,19 @@ impl FakePeers {
             sessions: FakeSessions::new(),
             reaction: Reaction::Responds,
         };
-        self.members.lock().unwrap().insert(member(id), joined);
+        self.members.lock().insert(member(id), joined);
     }
 
     fn leave(&self, id: u64) {
-        self.members.lock().unwrap().remove(&member(id));
+        self.members.lock().remove(&member(id));
     }
 
     fn react(&self, id: u64, reaction: Reaction) {
-        self.members.lock().unwrap().get_mut(&member(id)).unwrap().reaction = reaction;
+        self.members.lock().get_mut(&member(id)).unwrap().reaction = reaction;
     }
 
     fn of(&self, id: u64) -> Member {
-        self.members.lock().unwrap()[&member(id)].clone()
+        self.members.lock()[&member(id)].clone()
     }
 
     fn sessions(&self, id: u64) -> FakeSessions {
@@ -219,7 +220,7 @@ impl PropagationPeers for FakePeers {
     }
 
     fn members(&self) -> Vec<(MemberId, bool)> {
-        let members = self.members.lock().unwrap();
+        let members = self.members.lock();
         members
             .iter()
             .map(|(id, it)| (*id, it.reaction == Reaction::Responds))
@@ -233,7 +234,7 @@ impl PropagationPeers for FakePeers {
         wait_max: Duration,
         _: Duration,
     ) -> Result<PropagationStatus, String> {
-        let target = self.members.lock().unwrap().get(&member).cloned();
+        let target = self.members.lock().get(&member).cloned();
         let target = target.ok_or("the member was removed")?;
         match target.reaction {
             Reaction::Responds => Ok(target.local().wait(query, wait_max).await),
@@ -306,10 +307,7 @@ async fn returns_when_the_last_session_has_acknowledged() {
     assert_eq!(laggards_of(&propagation), []);
     assert_eq!(propagation.acknowledged, 3);
     assert!((3_000..3_300).contains(&elapsed.as_millis()), "{elapsed:?}");
-    assert_eq!(
-        peers.sessions(2).progress_requests.lock().unwrap()[0],
-        Revision::new(REVISION)
-    );
+    assert_eq!(peers.sessions(2).progress_requests.lock()[0], Revision::new(REVISION));
 }
 
 #[tokio::test(start_paused = true)]
@@ -385,11 +383,11 @@ async fn progress_is_requested_after_the_hub_has_reached_the_revision() {
     reached.send_replace(Revision::new(REVISION - 1));
     peers.sessions(1).watch(1);
     peers.later(100, move |peers| {
-        assert!(peers.sessions(1).progress_requests.lock().unwrap().is_empty());
+        assert!(peers.sessions(1).progress_requests.lock().is_empty());
         reached.send_replace(Revision::new(REVISION));
     });
     peers.later(200, |peers| {
-        assert_eq!(peers.sessions(1).progress_requests.lock().unwrap().len(), 1);
+        assert_eq!(peers.sessions(1).progress_requests.lock().len(), 1);
         peers.sessions(1).acknowledge(1);
     });
     let (propagation, _) = peers.wait(WAIT, LONG).await;
@@ -472,7 +470,7 @@ async fn member_in_another_epoch_is_listed() {
     let (script, _) = ScriptedConsensus::new(Some(1));
     script.bootstrap(EPOCH + 1);
     script.set_applied(REVISION);
-    peers.members.lock().unwrap().get_mut(&member(2)).unwrap().script = script;
+    peers.members.lock().get_mut(&member(2)).unwrap().script = script;
     assert_eq!(laggards_of(&peers.wait(WAIT, LONG).await.0), [(2, 0)]);
 }
 
@@ -531,7 +529,7 @@ async fn restarted_member_is_waited_for_from_the_last_contact_before_its_restart
     barrier.local().client_bound().add(client_bounds::CONSUL);
     peers.react(2, Reaction::Refuses);
     peers.later(30_000, |peers| {
-        *peers.sessions(2).restarted_at.lock().unwrap() = Some(Instant::now());
+        *peers.sessions(2).restarted_at.lock() = Some(Instant::now());
         peers.react(2, Reaction::Responds);
     });
     let started_at = Instant::now();
@@ -662,7 +660,7 @@ async fn thousands_of_stalled_waits_do_not_delay_another_caller() {
     let flood = futures::future::join_all((0..3_000).map(|_| barrier.wait(CALLER, &stalled, WAIT, LONG)));
     let other = async {
         sleep(Duration::from_millis(100)).await;
-        assert_eq!(peers.sessions(2).progress_requests.lock().unwrap().len(), 64);
+        assert_eq!(peers.sessions(2).progress_requests.lock().len(), 64);
         let scope = WrittenScope::from(WatchScope::Namespace("other".parse().unwrap()));
         let (write, brief) = (PropagationQuery { scope, ..query() }, Duration::from_millis(10));
         barrier.wait(CallerKey::Administrator, &write, brief, LONG).await

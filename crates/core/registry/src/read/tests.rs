@@ -2,9 +2,8 @@
 
 mod modes;
 
-use std::sync::Mutex;
-
 use futures::{FutureExt as _, future::join_all};
+use parking_lot::Mutex;
 use tokio::{runtime::Handle, sync::mpsc, task::yield_now};
 
 use super::*;
@@ -74,7 +73,7 @@ async fn reads_during_a_request_share_the_next_one() {
     let (first, second) = (Mutex::new(Vec::new()), Mutex::new(Vec::new()));
     let read_into = async |indexes: &Mutex<Vec<u64>>| {
         let confirmed = reader.confirm_index(&deadline(LONG)).await.unwrap();
-        indexes.lock().unwrap().push(confirmed.index.get());
+        indexes.lock().push(confirmed.index.get());
     };
     let leader = async {
         let request = requests.recv().await.unwrap();
@@ -85,7 +84,7 @@ async fn reads_during_a_request_share_the_next_one() {
             request.respond(Ok(5));
             let next = requests.recv().await.unwrap();
             assert!(
-                second.lock().unwrap().is_empty(),
+                second.lock().is_empty(),
                 "the reads must not use a request that started before them"
             );
             next.respond(Ok(8));
@@ -93,10 +92,7 @@ async fn reads_during_a_request_share_the_next_one() {
         tokio::join!(later_reads, respond);
     };
     tokio::join!(read_into(&first), read_into(&first), leader);
-    assert_eq!(
-        (first.into_inner().unwrap(), second.into_inner().unwrap()),
-        (vec![5, 5], vec![8, 8, 8])
-    );
+    assert_eq!((first.into_inner(), second.into_inner()), (vec![5, 5], vec![8, 8, 8]));
     assert!(requests.try_recv().is_err(), "five reads need two requests");
 }
 

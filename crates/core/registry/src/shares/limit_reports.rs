@@ -1,13 +1,11 @@
 //! Counts and logs the callers that reach their share of a limit.
 
 use std::{
-    sync::{
-        Mutex, PoisonError,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::atomic::{AtomicU64, Ordering},
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::CallerKey;
@@ -134,7 +132,7 @@ impl LimitReports {
 
 impl LimitReport {
     fn is_log_due(&self) -> bool {
-        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = self.logged.lock();
         let is_due = logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL);
         if is_due {
             *logged = Some(Instant::now());

@@ -1,10 +1,8 @@
 //! The services that have lost their instances, as problems in the status.
 
-use std::{
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::time::Duration;
 
+use parking_lot::Mutex;
 use quorate_consensus::{Problem, ProblemKind};
 use quorate_model::{Availability, Health, NamespaceName, Revision, ServiceKey, ServiceName};
 use quorate_state::{Service, State};
@@ -37,12 +35,7 @@ impl CallerRegistry {
     pub(crate) fn service_problems(&self) -> Vec<Problem> {
         let state = self.shared.consensus.view();
         let clock = &self.shared.clock;
-        let mut search = self
-            .shared
-            .down_services
-            .0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut search = self.shared.down_services.0.lock();
         let started_at = clock.now();
         if search.revision != state.revision() && search.paused_until <= started_at {
             search.found = find(&state);

@@ -1,11 +1,8 @@
 //! Ends the watch streams of a member that is cut off from the quorum, so that their clients try another member.
 
-use std::{
-    mem,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{mem, sync::Arc, time::Duration};
 
+use parking_lot::{Mutex, MutexGuard};
 use quorate_consensus::runtime::sleep_to_tick;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -49,6 +46,6 @@ impl CutOff {
     }
 
     fn lock(&self) -> MutexGuard<'_, CancellationToken> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

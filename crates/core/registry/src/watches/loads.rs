@@ -5,11 +5,12 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak},
+    sync::{Arc, OnceLock, Weak},
     time::Duration,
 };
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use quorate_consensus::Consensus;
 use quorate_model::{InstanceKey, Load, SubscriptionId, VisibleTarget};
 use tokio::{
@@ -126,7 +127,7 @@ impl LoadTopics {
     }
 
     fn topic(&self, watched: VisibleTarget) -> Arc<Topic> {
-        let mut topics = self.topics.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut topics = self.topics.lock();
         if let Some(topic) = topics.get(&watched).and_then(Weak::upgrade) {
             return topic;
         }
@@ -197,7 +198,7 @@ impl Topic {
     }
 
     fn latest(&self) -> MutexGuard<'_, Arc<LoadLookup>> {
-        self.latest.lock().unwrap_or_else(PoisonError::into_inner)
+        self.latest.lock()
     }
 }
 

@@ -3,8 +3,10 @@
 use std::{
     collections::HashMap,
     hash::{BuildHasher as _, Hash},
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{Arc, Weak},
 };
+
+use parking_lot::Mutex;
 
 use crate::{CallerKey, LimitReached, Share, Shares};
 
@@ -24,7 +26,7 @@ impl TopicShares {
 
     /// The share of a topic, which each of its subscriptions retains.
     pub(super) fn acquire(&self, caller: CallerKey, topic: &impl Hash) -> Result<Arc<Share>, LimitReached> {
-        let mut topics = self.topics.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut topics = self.topics.lock();
         let hash = topics.hasher().hash_one(topic);
         if let Some(share) = topics.get(&hash).and_then(Weak::upgrade) {
             return Ok(share);
@@ -57,6 +59,6 @@ mod tests {
         acquire(6).unwrap();
         drop(held);
         assert!((7..1_000).all(|topic| acquire(topic).is_ok()));
-        assert!(topics.topics.lock().unwrap().len() < 32);
+        assert!(topics.topics.lock().len() < 32);
     }
 }

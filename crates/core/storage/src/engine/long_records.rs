@@ -10,10 +10,11 @@ use std::{
     io::{self, Write as _},
     ops::Range,
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use quorate_model::FeatureLevel;
 
 use super::{LogStore, Slot, VALUE_LEN_MAX, take_bytes};
@@ -107,7 +108,7 @@ impl LongRecords {
     }
 
     fn files(&self) -> MutexGuard<'_, Files> {
-        self.files.lock().unwrap_or_else(PoisonError::into_inner)
+        self.files.lock()
     }
 }
 

@@ -4,15 +4,10 @@
 //! the disk again. Writes are visible at once and durable after a sync; [`MemoryDisk::power_loss`] drops those that are
 //! not durable.
 
-use std::{
-    collections::BTreeMap,
-    io,
-    ops::Range,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, io, ops::Range, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use quorate_model::{FeatureLevel, Identity, JoinNonce};
 
 use super::{LogStore, Slot, UnitMeter, VALUE_LEN_MAX, take_bytes, take_range};
@@ -284,7 +279,7 @@ impl MemoryDisk {
     }
 
     fn lock(&self) -> MutexGuard<'_, Disk> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Returns the disk, unless there was a power loss since the caller opened it.

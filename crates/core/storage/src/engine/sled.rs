@@ -13,7 +13,7 @@ use std::{
     os::unix::fs::FileExt as _,
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, RwLock,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     thread,
@@ -21,6 +21,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use quorate_model::{
     FeatureLevel,
     envelope::{self, Kind},
@@ -144,7 +145,7 @@ impl SledStore {
             return Ok(());
         }
         // The writer does not wait for a read: the next sync tries again.
-        let Ok(_exclusive) = self.padding.try_write() else {
+        let Some(_exclusive) = self.padding.try_write() else {
             return Ok(());
         };
         // After this flush, sled has no write in flight that the zeros could overwrite.
@@ -163,7 +164,7 @@ impl SledStore {
     }
 
     fn meter(&self) -> MutexGuard<'_, UnitMeter> {
-        self.unit.lock().unwrap_or_else(PoisonError::into_inner)
+        self.unit.lock()
     }
 }
 
@@ -176,13 +177,13 @@ impl std::fmt::Debug for SledStore {
 
 impl LogStore for SledStore {
     fn load(&self, slot: Slot) -> io::Result<Option<Bytes>> {
-        let _shared = self.padding.read().unwrap_or_else(PoisonError::into_inner);
+        let _shared = self.padding.read();
         let value = self.meta.get(slot_key(slot))?;
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))
     }
 
     fn read(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<(u64, Bytes)>> {
-        let _shared = self.padding.read().unwrap_or_else(PoisonError::into_inner);
+        let _shared = self.padding.read();
         let records = self.stored(range.clone()).flat_map(|stored| match stored {
             Ok((_, records)) => {
                 let wanted = records.into_iter().filter(|(index, _)| range.contains(index));

@@ -8,12 +8,12 @@ use std::{
     os::unix::fs::{DirBuilderExt, FileExt},
     path::PathBuf,
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
 };
 
-use super::lock;
+use parking_lot::Mutex;
 
 /// The end of the names of all files, in all versions. The store ignores other files.
 pub(super) const SUFFIX: &str = ".timeline";
@@ -136,7 +136,7 @@ impl MemoryFiles {
 
 impl Files for MemoryFiles {
     fn list(&self) -> io::Result<Vec<(String, u64)>> {
-        let files = lock(&self.files);
+        let files = self.files.lock();
         Ok(files
             .iter()
             .map(|(name, bytes)| (name.clone(), bytes.len() as u64))
@@ -144,7 +144,7 @@ impl Files for MemoryFiles {
     }
 
     fn read(&self, name: &str, offset: u64, len: usize) -> io::Result<Vec<u8>> {
-        let files = lock(&self.files);
+        let files = self.files.lock();
         let file = files.get(name).ok_or(ErrorKind::NotFound)?;
         let bytes = usize::try_from(offset)
             .ok()
@@ -154,7 +154,7 @@ impl Files for MemoryFiles {
 
     fn append(&self, name: &str, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.check_writable()?;
-        let mut files = lock(&self.files);
+        let mut files = self.files.lock();
         let file = files.entry(name.to_owned()).or_default();
         check_size(file.len() as u64, offset)?;
         file.extend_from_slice(bytes);
@@ -163,12 +163,12 @@ impl Files for MemoryFiles {
 
     fn replace(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
         self.check_writable()?;
-        lock(&self.files).insert(name.to_owned(), bytes.to_vec());
+        self.files.lock().insert(name.to_owned(), bytes.to_vec());
         Ok(())
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        lock(&self.files).remove(name);
+        self.files.lock().remove(name);
         Ok(())
     }
 }

@@ -3,10 +3,11 @@
 use std::{
     fs, io,
     ops::{ControlFlow, RangeInclusive},
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use proptest::prelude::Strategy;
 use quorate_fuzz::Fuzz;
 use quorate_model::{
@@ -619,7 +620,7 @@ impl Files for CrashPoints {
         for (name, size) in self.list()? {
             copy.replace(&name, &self.read(&name, 0, size.try_into().unwrap())?)?;
         }
-        self.1.lock().unwrap().push(copy);
+        self.1.lock().push(copy);
         Ok(())
     }
 }
@@ -634,7 +635,7 @@ async fn crash_during_an_eviction_keeps_the_exact_beginning_of_each_subject() {
         assert!(member.store.flush().await);
     }
     assert!(member.store.coverage(&Selection::All).has_dropped);
-    let copies = files.1.lock().unwrap().clone();
+    let copies = files.1.lock().clone();
     for copy in copies {
         let restarted = Member::open(&copy, Retention::default()).await;
         assert!(

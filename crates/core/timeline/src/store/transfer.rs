@@ -7,7 +7,6 @@ use quorate_model::Revision;
 use super::{
     Gap, Position, Store, UNWRITTEN_BYTES_FAILING_MAX,
     frame::{Block, Frame, Input, Output, Place, seal},
-    lock,
     marks::{Mark, Marks},
     scan::Cursor,
 };
@@ -103,7 +102,7 @@ impl Store {
     }
 
     fn is_writable(&self) -> bool {
-        let has_started = lock(&self.0.disk).last_round.is_some();
+        let has_started = self.0.disk.lock().last_round.is_some();
         has_started && !self.is_failing()
     }
 }

@@ -14,7 +14,6 @@ use super::{
     files::SUFFIX,
     frame::{Block, Builder, Frame, Input, Place, seal},
     index::Index,
-    lock,
     marks::{Mark, Marks},
     scan::is_lost,
     shares::Shares,
@@ -92,7 +91,7 @@ impl Writer {
             self.load()?;
         }
         let now = self.store.0.clock.now();
-        let bytes_to_free = mem::take(&mut lock(&self.store.0.disk).bytes_to_free);
+        let bytes_to_free = mem::take(&mut self.store.0.disk.lock().bytes_to_free);
         if must_sweep || bytes_to_free > 0 || now >= self.next_sweep {
             self.next_sweep = now + SWEEP_INTERVAL;
             self.check_files()?;
@@ -119,7 +118,7 @@ impl Writer {
     }
 
     fn report(&self, error: Option<&io::Error>) {
-        let mut disk = lock(&self.store.0.disk);
+        let mut disk = self.store.0.disk.lock();
         let previous = disk.last_round.replace((self.store.0.clock.now(), error.is_none()));
         disk.is_ready = true;
         disk.bytes = self.bytes();
@@ -136,7 +135,7 @@ impl Writer {
     }
 
     fn is_paused(&self) -> bool {
-        self.store.0.clock.now() < lock(&self.store.0.disk).paused_until
+        self.store.0.clock.now() < self.store.0.disk.lock().paused_until
     }
 
     fn bytes(&self) -> u64 {
@@ -432,7 +431,7 @@ impl Writer {
         if self.is_paused() {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        if let Some((at, _)) = &mut lock(&self.store.0.disk).last_round {
+        if let Some((at, _)) = &mut self.store.0.disk.lock().last_round {
             *at = self.store.0.clock.now();
         }
         self.write_unwritten()

@@ -2,12 +2,9 @@
 
 mod renewal;
 
-use std::{
-    collections::BTreeMap,
-    fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
+use parking_lot::{Mutex, MutexGuard};
 use quorate_client::{Client, Error, LeaseOptions, LeaseSecret, Reason};
 use quorate_model::{Incarnation, Lease, LeaseId, LeaseTtl, Owner};
 use tokio::sync::{Notify, watch};
@@ -90,7 +87,7 @@ impl Leases {
     }
 
     pub(super) fn by_number(&self) -> MutexGuard<'_, BTreeMap<usize, LeaseId>> {
-        self.ids.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ids.lock()
     }
 
     pub(super) fn is_lost(&self) -> bool {

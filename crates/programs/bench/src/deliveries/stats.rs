@@ -2,12 +2,13 @@
 
 use std::{
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU64, AtomicUsize, Ordering},
     },
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::{
@@ -107,7 +108,7 @@ impl WatchStats {
     /// Records that the stream of a watcher has ended.
     pub(crate) fn record_disconnect(&self, problem: Error) {
         self.disconnected.fetch_add(1, Ordering::Relaxed);
-        lock(&self.first_problem).get_or_insert(problem);
+        self.first_problem.lock().get_or_insert(problem);
     }
 
     /// Number of watchers with an ended stream.
@@ -117,7 +118,7 @@ impl WatchStats {
 
     /// Error of the first stream that ended.
     pub(crate) fn first_problem(&self) -> Option<Error> {
-        lock(&self.first_problem).clone()
+        self.first_problem.lock().clone()
     }
 
     /// Measures delivery times from this change on.
@@ -128,17 +129,17 @@ impl WatchStats {
     /// Whether every connected watcher has received this change.
     pub(crate) fn all_received(&self, sequence: u64) -> bool {
         let received =
-            |tracker: &&Mutex<DeliveryTracker>| lock(tracker).newest().is_some_and(|newest| newest >= sequence);
+            |tracker: &&Mutex<DeliveryTracker>| tracker.lock().newest().is_some_and(|newest| newest >= sequence);
         self.trackers.iter().filter(received).count() + self.disconnected() >= self.trackers.len()
     }
 
     /// Returns the totals for all changes up to `last`.
     pub(crate) fn finish(&self, last: u64) -> DeliveryStats {
-        let mut tally = std::mem::take(&mut *lock(&self.tally));
+        let mut tally = std::mem::take(&mut *self.tally.lock());
         for tracker in &self.trackers {
             tally
                 .faults
-                .add(std::mem::take(&mut *lock(tracker)).finish(last, &self.ack_times));
+                .add(std::mem::take(&mut *tracker.lock()).finish(last, &self.ack_times));
         }
         tally
     }
@@ -149,14 +150,14 @@ impl WatchStats {
 impl Watcher {
     /// Records a full state with its marker.
     pub fn record_state(&mut self, marker: ChangeMarker) {
-        let mut tracker = lock(&self.stats.trackers[self.number]);
+        let mut tracker = self.stats.trackers[self.number].lock();
         if tracker.newest().is_none() {
             self.permit = None;
             self.stats.opened.fetch_add(1, Ordering::Relaxed);
         }
         let faults = tracker.record_state(marker.sequence);
         if faults != Faults::default() {
-            lock(&self.stats.tally).faults.add(faults);
+            self.stats.tally.lock().faults.add(faults);
         }
     }
 
@@ -168,8 +169,10 @@ impl Watcher {
             // another run.
             return;
         }
-        let faults = lock(&stats.trackers[self.number]).record_change(marker.sequence, &stats.ack_times);
-        let mut tally = lock(&stats.tally);
+        let faults = stats.trackers[self.number]
+            .lock()
+            .record_change(marker.sequence, &stats.ack_times);
+        let mut tally = stats.tally.lock();
         tally.faults.add(faults);
         if faults.repeated == 0 && marker.sequence >= stats.counts_from.load(Ordering::Relaxed) {
             let since = stats.ack_times.since_acknowledged(marker.sequence, now_us);
@@ -178,11 +181,6 @@ impl Watcher {
             tally.called.record(called, 1);
         }
     }
-}
-
-/// Locks a mutex, even if it is poisoned: no panic leaves the data half updated.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

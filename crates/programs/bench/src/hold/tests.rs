@@ -2,12 +2,10 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{
-        Mutex,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::atomic::{AtomicU64, Ordering},
 };
 
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::*;
@@ -62,7 +60,7 @@ impl LeaseTarget for Fake {
                 }
                 let lapsed = leases.iter().filter(|lease| Some(**lease) == lapsing).count() as u64;
                 for lease in &leases {
-                    *renewed.lock().unwrap().entry((server, *lease)).or_default() += 1;
+                    *renewed.lock().entry((server, *lease)).or_default() += 1;
                 }
                 let result = FrameResult {
                     frame,
@@ -111,7 +109,7 @@ async fn leases_are_renewed_every_third_of_their_ttl_at_one_server() {
     // 3,000 leases every 2 s.
     assert!((figures.renewals_per_second - 1_500.0).abs() < 10.0, "{figures:?}");
     assert_eq!((figures.log_entries_from_renewals, figures.server_cores), (0, None));
-    let renewed = target.renewed.lock().unwrap();
+    let renewed = target.renewed.lock();
     assert_eq!(renewed.len(), 3_000, "each lease is renewed at one server");
     let per_server =
         [0, 1, 2].map(|server_number| renewed.keys().filter(|(server, _)| *server == server_number).count());

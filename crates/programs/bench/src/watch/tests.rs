@@ -2,12 +2,10 @@
 
 use std::{
     collections::BTreeSet,
-    sync::{
-        Mutex,
-        atomic::{AtomicU64, AtomicUsize, Ordering},
-    },
+    sync::atomic::{AtomicU64, AtomicUsize, Ordering},
 };
 
+use parking_lot::Mutex;
 use tokio::sync::broadcast;
 
 use super::*;
@@ -122,7 +120,7 @@ impl WatchTarget for Fake {
         }
         let is_first = self.shared.watchers.fetch_add(1, Ordering::Relaxed) == 0;
         let mut changes = {
-            let newest = self.shared.newest.lock().unwrap();
+            let newest = self.shared.newest.lock();
             watcher.record_state(*newest);
             self.shared.changes.subscribe()
         };
@@ -171,7 +169,7 @@ impl Writer for Arc<Shared> {
         if self.failing.contains(&marker.sequence) {
             return Err("no".to_owned());
         }
-        let mut newest = self.newest.lock().unwrap();
+        let mut newest = self.newest.lock();
         *newest = marker;
         // There may be no receiver any more.
         let _no_receiver = self.changes.send(marker);

@@ -2,11 +2,9 @@
 //!
 //! The state keeps no trace of a deleted query, so each member compares the queries with those that it has seen last.
 
-use std::{
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::time::Duration;
 
+use parking_lot::Mutex;
 use quorate_model::Revision;
 use quorate_state::Queries;
 use tokio::time::{sleep, timeout};
@@ -30,7 +28,7 @@ impl LastChange {
     fn of(&self, read: &Read) -> Revision {
         let queries = read.view.0.all_queries();
         let revision = read.view.0.revision();
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.0.lock();
         if revision > last.1 && *queries != last.0 {
             *last = (queries.clone(), revision);
         }

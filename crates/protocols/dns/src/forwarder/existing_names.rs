@@ -2,12 +2,9 @@
 //!
 //! These names determine the share of a question. Unknown names are still forwarded as far as their share allows.
 
-use std::{
-    collections::HashSet,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashSet, time::Duration};
 
+use parking_lot::{Mutex, MutexGuard};
 use quorate_model::{OriginName, ReadableServices, Revision, ServiceKey};
 use quorate_registry::{DnsNameRange, DnsNames, ReadableCatalog, domain_name::Selection};
 use tokio::{task::spawn_blocking, time::Instant};
@@ -140,7 +137,7 @@ impl ExistingNames {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

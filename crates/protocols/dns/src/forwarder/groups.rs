@@ -7,10 +7,11 @@ use std::{
     collections::{HashMap, hash_map::Entry},
     hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash},
     mem::discriminant,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
 use hickory_proto::rr::RecordType;
+use parking_lot::{Mutex, MutexGuard};
 use quorate_gateway::Call;
 use quorate_model::ServiceKey;
 use quorate_registry::CallerKey;
@@ -218,7 +219,7 @@ impl GroupLimit {
     }
 
     fn usage(&self) -> MutexGuard<'_, Usage> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

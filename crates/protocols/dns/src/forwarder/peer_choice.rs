@@ -1,10 +1,8 @@
 //! Chooses the member that gets the forwarded queries.
 
-use std::{
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use quorate_model::MemberId;
 use tokio::time::Instant;
 
@@ -43,7 +41,7 @@ impl PeerChoice {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -6,10 +6,10 @@
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, HashMap},
-    sync::{Mutex, MutexGuard, PoisonError},
 };
 
 use futures::future::AbortHandle;
+use parking_lot::{Mutex, MutexGuard};
 use quorate_registry::CallerKey;
 
 use crate::forwarder::{Room, SCARCE_WAITING_MAX};
@@ -92,7 +92,7 @@ impl Connections {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

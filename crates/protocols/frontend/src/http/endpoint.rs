@@ -1,6 +1,6 @@
 //! The steps of every HTTP request: the gateway admits it, and its handler runs in the turns of its caller.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use axum::{
     Router,
@@ -11,6 +11,7 @@ use axum::{
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use futures::{FutureExt as _, future::BoxFuture};
 use http::{Method, request::Parts};
+use parking_lot::Mutex;
 use quorate_gateway::{
     Call, Class, Credentials, Effect, Gateway, Operation, Protocol, ReadBody, RequestBody, Requirement, json_memory,
 };
@@ -152,7 +153,7 @@ impl HttpRequest {
     /// The same. With `is_raw`, the body is the field `value`.
     pub(super) async fn take_fields_with(&mut self, is_raw: bool) -> Result<Map<String, Json>, Failure> {
         let (call, query) = (&self.rpc.call, self.head.uri.query());
-        let body = match self.body.get_mut().unwrap_or_else(PoisonError::into_inner).take() {
+        let body = match self.body.get_mut().take() {
             Some(body) => call.read(body).await?,
             None => ReadBody::default(),
         };

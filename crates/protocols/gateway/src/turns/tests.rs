@@ -61,7 +61,7 @@ impl TestTurns {
         let handler = async move {
             waits.await;
             clock.0.fetch_add(micros, Ordering::Relaxed);
-            log.lock().unwrap().push(caller.get());
+            log.lock().push(caller.get());
         };
         async move { turns.run(account, 0, &AtomicBool::new(false), pin!(handler)).await }.boxed()
     }
@@ -70,7 +70,7 @@ impl TestTurns {
     /// ran.
     fn poll(&self, requests: &mut Vec<BoxFuture<'static, ()>>) -> Vec<u64> {
         requests.retain_mut(|request| request.now_or_never().is_none());
-        std::mem::take(&mut self.log.lock().unwrap())
+        std::mem::take(&mut self.log.lock())
     }
 
     fn start_round(&self) {
@@ -241,7 +241,7 @@ async fn handler_that_is_not_polled_stops_no_other_one() {
         () = Arc::clone(&test.turns).run_rounds() => {}
         _ = futures::future::join_all(requests) => {}
     }
-    assert_eq!(test.log.lock().unwrap().len(), 17, "two ran before");
+    assert_eq!(test.log.lock().len(), 17, "two ran before");
 }
 
 #[tokio::test]
@@ -252,5 +252,5 @@ async fn all_requests_finish_while_rounds_are_running() {
         () = Arc::clone(&test.turns).run_rounds() => {}
         _ = futures::future::join_all(requests) => {}
     }
-    assert_eq!(test.log.lock().unwrap().len(), 1_000);
+    assert_eq!(test.log.lock().len(), 1_000);
 }

@@ -2,13 +2,14 @@
 
 use std::{
     collections::{HashMap, hash_map::Entry},
-    sync::{Arc, Mutex},
+    sync::Arc,
 };
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use quorate_registry::{CallerKey, Share};
 
-use super::{Reservation, lock};
+use super::Reservation;
 
 /// Bytes of at least one unread response. Bytes that only a cache has do not count.
 #[derive(Debug)]
@@ -63,7 +64,7 @@ impl Callers {
 
 impl SharedUse {
     pub(super) fn new(bytes: Arc<SharedBytes>, caller: CallerKey) -> Self {
-        let mut callers = lock(&bytes.callers);
+        let mut callers = bytes.callers.lock();
         *callers.responses.entry(caller).or_default() += 1;
         // The last response may just have ended on another thread.
         callers.charge_a_remaining_caller();
@@ -74,7 +75,7 @@ impl SharedUse {
 
 impl Drop for SharedUse {
     fn drop(&mut self) {
-        let mut callers = lock(&self.bytes.callers);
+        let mut callers = self.bytes.callers.lock();
         if let Entry::Occupied(count) = callers.responses.entry(self.caller).and_modify(|count| *count -= 1)
             && *count.get() == 0
         {

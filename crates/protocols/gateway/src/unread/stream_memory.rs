@@ -9,15 +9,16 @@ use std::{
     collections::{HashMap, hash_map::Entry},
     iter,
     net::SocketAddr,
-    sync::{Arc, Mutex, MutexGuard, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
 use bytes::Buf as _;
+use parking_lot::{Mutex, MutexGuard};
 use quorate_registry::{CallerKey, CallerLimit, LimitReached, LimitReports, Share, Shares};
 use tokio::time::{Instant, sleep};
 
-use super::{IDLE_SWEEPS_MAX, Recipient, SWEEP_INTERVAL, UnreadResponse, UnreadResponses, lock};
+use super::{IDLE_SWEEPS_MAX, Recipient, SWEEP_INTERVAL, UnreadResponse, UnreadResponses};
 use crate::{Error, Reason};
 use reserve::Reserve;
 
@@ -150,7 +151,7 @@ impl UnreadResponses {
     }
 
     fn candidates(&self) -> MutexGuard<'_, Candidates> {
-        let mut candidates = lock(&self.streams.candidates);
+        let mut candidates = self.streams.candidates.lock();
         if candidates.listed_at.is_none_or(|at| at.elapsed() >= CANDIDATES_AGE_MAX) {
             self.streams.reserve.forget_old_exclusions();
             *candidates = self.list_candidates();
@@ -250,7 +251,7 @@ impl StreamMemory {
             .take_share(recipient, len)
             .ok()
             .or_else(|| self.overcommit(recipient, len))?;
-        *lock(&self.by_connection).entry(recipient.address).or_default() += 1;
+        *self.by_connection.lock().entry(recipient.address).or_default() += 1;
         Some(StreamShare {
             memory: Arc::clone(self),
             address: recipient.address,
@@ -286,7 +287,7 @@ impl StreamMemory {
     }
 
     fn count_of_connection(&self, recipient: Recipient) -> usize {
-        lock(&self.by_connection).get(&recipient.address).copied().unwrap_or(0)
+        self.by_connection.lock().get(&recipient.address).copied().unwrap_or(0)
     }
 }
 
@@ -294,7 +295,7 @@ impl StreamMemory {
 
 impl Drop for StreamShare {
     fn drop(&mut self) {
-        if let Entry::Occupied(mut count) = lock(&self.memory.by_connection).entry(self.address) {
+        if let Entry::Occupied(mut count) = self.memory.by_connection.lock().entry(self.address) {
             *count.get_mut() -= 1;
             if *count.get() == 0 {
                 count.remove();

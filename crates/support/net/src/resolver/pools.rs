@@ -1,11 +1,8 @@
 //! Divides the threads of a resolver, so that names whose server does not respond delay no other names.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
 
 use super::LOOKUPS_MAX;
@@ -69,7 +66,7 @@ impl Pools {
 
     /// Records the duration of a lookup.
     pub(super) fn record(&self, host: String, duration: Duration) {
-        let mut generations = self.was_slow.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut generations = self.was_slow.lock();
         let [newer, older] = &mut *generations;
         if newer.len() >= NAMES_MAX {
             *older = std::mem::take(newer);
@@ -78,7 +75,7 @@ impl Pools {
     }
 
     fn pool_of(&self, host: &str) -> &Pool {
-        let generations = self.was_slow.lock().unwrap_or_else(PoisonError::into_inner);
+        let generations = self.was_slow.lock();
         match generations.iter().find_map(|names| names.get(host)) {
             None => &self.new,
             Some(false) => &self.fast,
@@ -91,7 +88,7 @@ impl Pools {
 
 impl Pool {
     fn limit_of(&self, group: Group, max: usize) -> Arc<Semaphore> {
-        let mut groups = self.groups.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut groups = self.groups.lock();
         if groups.len() == groups.capacity() {
             groups.retain(|_, permits| Arc::strong_count(permits) > 1);
         }

@@ -21,9 +21,9 @@ struct Nodes {
 
 impl Connector for Nodes {
     fn connect(&self, address: MemberAddress) -> BoxFuture<'static, io::Result<BoxIo>> {
-        self.dialed.lock().unwrap().push(address.clone());
+        self.dialed.lock().push(address.clone());
         let (near, far) = tokio::io::duplex(1 << 16);
-        let listeners = self.listeners.lock().unwrap();
+        let listeners = self.listeners.lock();
         let is_accepted = listeners
             .get(&address.to_string())
             .is_some_and(|listener| listener.send(far).is_ok());
@@ -45,7 +45,7 @@ impl Nodes {
             ..NodeReport::without_data(RunId::try_from(run).unwrap())
         };
         let (listener, connections) = mpsc::unbounded_channel();
-        self.listeners.lock().unwrap().insert(address.to_string(), listener);
+        self.listeners.lock().insert(address.to_string(), listener);
         let connections = stream::unfold(connections, async |mut connections| {
             Some((connections.recv().await?, connections))
         });
@@ -56,11 +56,11 @@ impl Nodes {
     }
 
     fn stop(&self, address: &MemberAddress) {
-        self.listeners.lock().unwrap().remove(&address.to_string());
+        self.listeners.lock().remove(&address.to_string());
     }
 
     fn dialed(&self) -> Vec<MemberAddress> {
-        std::mem::take(&mut self.dialed.lock().unwrap())
+        std::mem::take(&mut self.dialed.lock())
     }
 }
 

@@ -3,11 +3,12 @@
 use std::{
     io,
     net::{IpAddr, Ipv4Addr, SocketAddr},
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::Duration,
 };
 
 use futures::{FutureExt as _, future::BoxFuture};
+use parking_lot::Mutex;
 use quorate_model::{CheckOptions, Endpoint, GrpcProbe, HttpProbeParts, Probe, ProbeHeaders};
 use tokio::io::{AsyncWriteExt as _, duplex};
 
@@ -37,7 +38,7 @@ impl Dial for Host {
 
     fn connect(&self, address: SocketAddr) -> BoxFuture<'static, io::Result<BoxIo>> {
         if address.ip() == OWN {
-            *self.was_dialed.lock().unwrap() = true;
+            *self.was_dialed.lock() = true;
             return std::future::ready(Err(io::ErrorKind::ConnectionRefused.into())).boxed();
         }
         let (local, mut remote) = duplex(CONNECTION_CAPACITY);
@@ -82,7 +83,7 @@ async fn connects(allowed: &[&str], address: &str, probe: &Probe, options: &Chec
         .await;
     // So other members repeat the probe.
     assert_eq!(result.contact, Contact::NoResponse, "{result:?}");
-    let was_dialed = *host.was_dialed.lock().unwrap();
+    let was_dialed = *host.was_dialed.lock();
     assert_eq!(
         result.output.as_str().contains("probe_allow"),
         !was_dialed,
@@ -145,5 +146,5 @@ async fn calls_do_not_reach_the_own_address() {
         .send(&endpoint("10.0.0.1"), ::http::Request::default(), 100, TIME_MAX)
         .await;
     assert!(sent.unwrap_err().contains("probe_allow"));
-    assert!(!*host.was_dialed.lock().unwrap());
+    assert!(!*host.was_dialed.lock());
 }

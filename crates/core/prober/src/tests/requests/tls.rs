@@ -159,7 +159,7 @@ async fn requested_uri(tls: Tls) -> String {
     let uri = Arc::new(Mutex::new(String::new()));
     let received = Arc::clone(&uri);
     let service = service_fn(move |request: http::Request<Incoming>| {
-        *received.lock().unwrap() = request.uri().to_string();
+        *received.lock() = request.uri().to_string();
         let unimplemented = http::Response::builder().header("grpc-status", "12");
         std::future::ready(unimplemented.body(Empty::<Bytes>::new()))
     });
@@ -171,7 +171,7 @@ async fn requested_uri(tls: Tls) -> String {
         let _closed = server.serve_connection(io, service).await;
     })
     .await;
-    let uri = uri.lock().unwrap();
+    let uri = uri.lock();
     uri.clone()
 }
 

@@ -106,7 +106,7 @@ async fn windows_of_idle_teams_are_removed() {
     }
     advance(UNUSED_TIME).await;
     windows.enter(TEAM, TEAM).await;
-    assert_eq!(lock(&windows.0).windows.len(), 2);
+    assert_eq!(windows.0.lock().windows.len(), 2);
 }
 
 #[tokio::test(start_paused = true)]

@@ -2,11 +2,11 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Mutex, PoisonError},
     time::Duration,
 };
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
+use parking_lot::Mutex;
 use quorate_consensus::{RenewalReplication, RenewalTable, ReplicationOutcome, runtime::sleep_to_tick};
 use quorate_model::{Leadership, LeaseId, MemberId};
 use tokio::{
@@ -299,29 +299,29 @@ impl MemberStream<'_> {
 
 impl MemberPositions {
     fn record(&self, member: MemberId, position: u64) {
-        let mut positions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut positions = self.0.lock();
         let current = positions.entry(member).or_default();
         current.stored = current.stored.max(position);
     }
 
     fn start_sequence(&self, member: MemberId, position: u64) {
-        let mut positions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut positions = self.0.lock();
         positions.entry(member).or_default().sequence_start = position;
     }
 
     /// The first position that may still be sent to a member.
     fn first_needed(&self) -> u64 {
-        let positions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let positions = self.0.lock();
         let needed = positions.values().map(|it| it.stored.max(it.sequence_start));
         needed.min().unwrap_or(u64::MAX)
     }
 
     fn remove(&self, member: MemberId) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&member);
+        self.0.lock().remove(&member);
     }
 
     fn get(&self, member: MemberId) -> u64 {
-        let positions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let positions = self.0.lock();
         positions.get(&member).map_or(0, |it| it.stored)
     }
 }

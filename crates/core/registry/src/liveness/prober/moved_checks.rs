@@ -2,13 +2,10 @@
 //!
 //! A member announces its moved checks to all others while it has any. They inform operators, and affect no result.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::future::join_all;
+use parking_lot::{Mutex, MutexGuard};
 use quorate_consensus::{Consensus, Substitutes};
 use quorate_model::{CheckName, Clock, InstanceKey, MemberId};
 use tokio::time::{sleep, timeout};
@@ -107,7 +104,7 @@ impl MovedChecks {
 
     /// The lists without empty and expired announcements.
     fn current(&self) -> MutexGuard<'_, Lists> {
-        let mut lists = self.lists.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lists = self.lists.lock();
         let is_recent = |at| self.clock.now().saturating_sub(at) <= ANNOUNCEMENT_AGE_MAX;
         lists
             .announced

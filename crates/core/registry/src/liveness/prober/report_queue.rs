@@ -1,11 +1,8 @@
 //! The report queue: proposes changed check results to the cluster, many in one log entry.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use parking_lot::{Mutex, MutexGuard};
 use quorate_model::{Clock, MemberId, Revision};
 use quorate_prober::{CheckTransition, ProberHost, Team};
 use quorate_state::{CheckReport, Command};
@@ -129,7 +126,7 @@ impl Shared {
     }
 
     fn queued(&self) -> MutexGuard<'_, Queued> {
-        self.queued.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queued.lock()
     }
 }
 

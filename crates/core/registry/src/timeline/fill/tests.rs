@@ -1,7 +1,8 @@
 //! Tests with stores in memory and simulated time.
 
-use std::{collections::BTreeMap, ops::ControlFlow, sync::Mutex};
+use std::{collections::BTreeMap, ops::ControlFlow};
 
+use parking_lot::Mutex;
 use quorate_model::{ClusterId, Epoch};
 use quorate_timeline::{Category, Event, Kind, MemoryFiles, Record, Retention, Scan, Selection, Subject};
 use tokio::runtime::Handle;
@@ -22,8 +23,8 @@ impl Peers for Arc<FakePeers> {
     }
 
     fn page(&self, member: MemberId, range: TimelineRange) -> BoxFuture<'_, Result<Bytes, String>> {
-        self.requests.lock().unwrap().push((member.get(), range));
-        let store = self.stores.lock().unwrap().get(&member.get()).cloned();
+        self.requests.lock().push((member.get(), range));
+        let store = self.stores.lock().get(&member.get()).cloned();
         Box::pin(async move {
             match store {
                 Some(store) => Ok(export(&store, range).await),
@@ -68,7 +69,7 @@ async fn store(first: u64, last: u64, count: usize) -> Store {
 
 fn fill(store: &Store, stores: impl IntoIterator<Item = (u64, Store)>) -> Arc<FakePeers> {
     let peers = Arc::new(FakePeers::default());
-    peers.stores.lock().unwrap().extend(stores);
+    peers.stores.lock().extend(stores);
     let filler = Filler {
         store: store.clone(),
         peers: Arc::clone(&peers),
@@ -99,7 +100,7 @@ async fn new_member_combines_the_parts_of_its_peers_newest_first_and_skips_an_ol
     let own = store(100_000, 100_000, 1).await;
     let peers = fill(&own, [(2, store(0, 500, 1).await), (3, store(501, 99_999, 2).await)]);
     assert_eq!(filled(&own).await, [500, 99_999, 99_999, 100_000]);
-    let requests = peers.requests.lock().unwrap();
+    let requests = peers.requests.lock();
     assert_eq!(requests[0].1.first.get(), 100_000 - WINDOW_MIN);
     assert!(
         requests.iter().rev().is_sorted_by_key(|(_, range)| range.last),
@@ -114,7 +115,7 @@ async fn large_entry_arrives_in_pages_at_a_limited_rate() {
     let peers = fill(&own, [(1, store(0, 7, 2_500).await)]);
     let started = Instant::now();
     assert_eq!(filled(&own).await.len(), 2_501);
-    let before_last_page = u64::from(peers.requests.lock().unwrap().last().unwrap().1.first_index);
+    let before_last_page = u64::from(peers.requests.lock().last().unwrap().1.first_index);
     assert!(before_last_page > 0);
     let pauses = Duration::from_micros(before_last_page * 1_000 / BYTES_PER_MICROSECOND);
     assert!(started.elapsed() >= CHECK_INTERVAL + pauses);
@@ -127,7 +128,7 @@ async fn unfillable_gap_costs_few_requests_and_does_not_delay_a_new_gap() {
     let peers = fill(&own, (1..=3).map(|id| (id, other.clone())));
     sleep(Duration::from_secs(100)).await;
     // Nine passes with ten windows, for three members.
-    assert_eq!(peers.requests.lock().unwrap().len(), 270);
+    assert_eq!(peers.requests.lock().len(), 270);
     own.append(Revision::new(FIRST + 6), Revision::new(FIRST + 6), &[]);
     assert_eq!(own.stats().gaps, 1);
     sleep(CHECK_INTERVAL * 2).await;
@@ -139,7 +140,7 @@ async fn gap_is_filled_soon_after_a_peer_returns() {
     let (own, other) = (store(8, 8, 1).await, store(0, 7, 1).await);
     let peers = fill(&own, []);
     sleep(Duration::from_secs(100)).await;
-    peers.stores.lock().unwrap().insert(3, other);
+    peers.stores.lock().insert(3, other);
     assert_eq!(filled(&own).await, [7, 8]);
 }
 

@@ -1,12 +1,9 @@
 //! Renews live leases. A lapsed lease is left to the next adoption, which corrects its instances before it revives them.
 
-use std::{
-    net::IpAddr,
-    sync::{Arc, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use futures::future::try_join_all;
+use parking_lot::MutexGuard;
 use quorate_client::{Error, Reason};
 use quorate_model::{ClusterId, Epoch, LeaseId, Renewal};
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -104,6 +101,6 @@ impl Leases {
     }
 
     fn renewals(&self) -> MutexGuard<'_, Renewals> {
-        self.renewals.lock().unwrap_or_else(PoisonError::into_inner)
+        self.renewals.lock()
     }
 }

@@ -1,11 +1,9 @@
 //! The last events of all streams. All watchers of a service receive the same ones, so that they are translated once.
 
-use std::{
-    collections::VecDeque,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::VecDeque, sync::Arc};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 /// More than the changes that reach the watchers at the same time. Each search compares a message with all events.
 const EVENTS_MAX: usize = 32;
@@ -36,7 +34,7 @@ impl RecentEvents {
         message: &Bytes,
         translate: impl FnOnce() -> Result<Event, E>,
     ) -> Result<Event, E> {
-        let recent = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let recent = || self.0.lock();
         let known = recent()
             .iter()
             .find(|(known, _)| known == message)

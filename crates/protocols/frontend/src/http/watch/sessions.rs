@@ -1,12 +1,10 @@
 //! Lets a client end its watch in order. A closed connection does not tell whether the client still uses its last state.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::HashMap, sync::Arc};
 
 use axum::response::Response;
 use http::Method;
+use parking_lot::{Mutex, MutexGuard};
 use quorate_gateway::{Class, Effect, Operation, Protocol, Requirement};
 use quorate_proto::status::Reason;
 use quorate_registry::CallerKey;
@@ -85,7 +83,7 @@ impl Sessions {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<Key, Requests>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -3,17 +3,13 @@
 //! The speed of a client is unknown before it reads. So any host may use the reserve until one of its messages is
 //! preempted. After that, the host can use only the main pool for a time, where slow readers keep their streams.
 
-use std::{
-    collections::HashMap,
-    net::IpAddr,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{collections::HashMap, net::IpAddr, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use quorate_registry::{CallerKey, CallerLimit, LimitReports, Shares};
 use tokio::time::Instant;
 
-use crate::unread::{Recipient, lock};
+use crate::unread::Recipient;
 
 /// A caller with this many bytes gets no more of the reserve: about four of the longest values.
 const LEN_PER_CALLER: usize = 2 << 20;
@@ -60,13 +56,13 @@ impl Reserve {
     /// Whether only the messages of other callers can keep `recipient` from getting `len` bytes.
     pub(super) fn admits(&self, recipient: Recipient, len: usize) -> bool {
         let used = self.shares.used_by(recipient.caller);
-        let exclusion = lock(&self.exclusions).get(&host_of(recipient)).copied();
+        let exclusion = self.exclusions.lock().get(&host_of(recipient)).copied();
         used < LEN_PER_CALLER && used + len <= self.len_max && exclusion.is_none_or(Exclusion::has_ended)
     }
 
     pub(super) fn exclude(&self, recipient: Recipient) {
         let (host, began) = (host_of(recipient), Instant::now());
-        let mut exclusions = lock(&self.exclusions);
+        let mut exclusions = self.exclusions.lock();
         let duration = match exclusions.get(&host) {
             Some(last) if last.has_ended() => EXCLUSION_MAX.min(last.duration * EXCLUSION_GROWTH),
             None if exclusions.len() < EXCLUDED_HOSTS_MAX => EXCLUSION_MIN,
@@ -76,7 +72,9 @@ impl Reserve {
     }
 
     pub(super) fn forget_old_exclusions(&self) {
-        lock(&self.exclusions).retain(|_, exclusion| exclusion.began.elapsed() < exclusion.duration + EXCLUSION_MAX);
+        self.exclusions
+            .lock()
+            .retain(|_, exclusion| exclusion.began.elapsed() < exclusion.duration + EXCLUSION_MAX);
     }
 }
 

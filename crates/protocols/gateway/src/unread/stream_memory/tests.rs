@@ -54,7 +54,7 @@ async fn connection_with_the_most_unread_messages_is_evicted_after_the_reserve_i
     assert_eq!(wait(&responses, recipient(1, 2)).await, Some(3));
     assert_eq!((evicted(&frozen), evicted(&paused)), (1, 0));
     drop((frozen, paused));
-    assert!(lock(&responses.streams.by_connection).is_empty());
+    assert!(responses.streams.by_connection.lock().is_empty());
 }
 
 #[tokio::test(start_paused = true)]

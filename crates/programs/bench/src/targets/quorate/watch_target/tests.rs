@@ -1,10 +1,8 @@
 //! Watches a scripted server.
 
-use std::{
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use quorate_proto::registry::{
     self as pb,
     watch_response::Told as Message,
@@ -45,10 +43,10 @@ impl Watches for Fake {
             sender.send(response(message)).await.expect("the queue has capacity");
         }
         let (mut requests, fake) = (request.into_inner(), self.clone());
-        self.tasks.lock().unwrap().spawn(async move {
+        self.tasks.lock().spawn(async move {
             while let Ok(Some(request)) = requests.message().await {
                 let count = {
-                    let mut requests_received = fake.requests_received.lock().unwrap();
+                    let mut requests_received = fake.requests_received.lock();
                     requests_received.push(request.request.expect("a request has a kind"));
                     requests_received.len()
                 };
@@ -174,7 +172,7 @@ async fn watcher_subscribes_and_acknowledges_resets_and_progress() {
     assert_eq!(problem, Error::Refused(expected.to_owned()));
     // Of seven changes, the last one was lost, the second came twice, and the reset covers three.
     assert_eq!(faults, [1, 1, 0, 1, 3]);
-    let requests_received = fake.requests_received.lock().unwrap();
+    let requests_received = fake.requests_received.lock();
     let watch_request::Request::Open(opened) = &requests_received[0] else {
         panic!("{requests_received:?}");
     };
@@ -216,7 +214,7 @@ async fn frozen_watcher_acknowledges_nothing() {
         .unwrap()
         .unwrap();
     drop(frozen);
-    let requests_received = fake.requests_received.lock().unwrap();
+    let requests_received = fake.requests_received.lock();
     assert!(
         !requests_received
             .iter()

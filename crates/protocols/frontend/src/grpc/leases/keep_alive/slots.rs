@@ -2,10 +2,11 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use quorate_gateway::{ClientConnection, StreamPermit};
 use quorate_model::Clock;
 use quorate_registry::{CallerKey, CallerLimit, LimitReached, LimitReports, Share, Shares};
@@ -101,7 +102,7 @@ impl StreamSlots {
     }
 
     fn used(&self) -> MutexGuard<'_, UsedSlots> {
-        self.used.lock().unwrap_or_else(PoisonError::into_inner)
+        self.used.lock()
     }
 }
 

@@ -1,7 +1,8 @@
 //! Tests of idle, unread and numerous streams.
 
-use std::{future::ready, sync::Mutex};
+use std::future::ready;
 
+use parking_lot::Mutex;
 use tokio::{
     sync::mpsc,
     task::unconstrained,
@@ -154,7 +155,7 @@ async fn frames_that_arrive_together_are_processed_together_up_to_the_limits() {
     let batches = Arc::new(Mutex::new(Vec::new()));
     let recorded = Arc::clone(&batches);
     let respond = move |frames: Frames| {
-        recorded.lock().unwrap().push(frames.len());
+        recorded.lock().push(frames.len());
         ready(
             frames
                 .into_iter()
@@ -177,7 +178,7 @@ async fn frames_that_arrive_together_are_processed_together_up_to_the_limits() {
     // Otherwise, tokio could interrupt the task within a batch.
     let answered = unconstrained(responses.count()).await;
     assert_eq!(answered, FRAMES_PER_BATCH_MAX + 4);
-    assert_eq!(*batches.lock().unwrap(), [FRAMES_PER_BATCH_MAX, 3, 1]);
+    assert_eq!(*batches.lock(), [FRAMES_PER_BATCH_MAX, 3, 1]);
 }
 
 #[tokio::test(start_paused = true)]
