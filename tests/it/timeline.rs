@@ -12,8 +12,7 @@ use std::{
 use futures::future::try_join_all;
 use quorate_client::{Client, Error};
 use quorate_tests::{
-    Cluster, Finished, Member, SETTLED_WITHIN, ensure, eventually, id, parts, registration, run,
-    service,
+    Cluster, Finished, Member, SETTLED_WITHIN, ensure, eventually, id, parts, registration, run, service,
 };
 use serde_json::{Value, json};
 
