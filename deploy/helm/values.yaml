@@ -148,7 +148,7 @@ mirrors: {}
 #    from: west.example.com:7300
 #    standby: false
 #    namespaces: [default]
-#    # 2 adds a spare process. The target needs feature level 4.
+#    # 2 adds a spare process.
 #    replicas: 1
 #    # Active copies keep their traffic while they are suspect.
 #    keepSuspect: false

@@ -331,7 +331,7 @@ class Registration:
             try:
                 self._cluster.request("POST", "/v1/leases/denial", body=body, timeout=self._ttl / 6, repeatable=True)
             except Exception as error:  # noqa: BLE001, the thread has to survive every failure
-                # Members before 0.4.0 lack this method. The next refusal repeats the report.
+                # The next refusal repeats the report.
                 logger.debug("cannot report the denial of %s: %s", self, error)
 
     def _is_replaced(self) -> bool:

@@ -1,4 +1,4 @@
-//! The configuration store: keys with a history, transactions, watches and locks. It needs feature level 3.
+//! The configuration store: keys with a history, transactions, watches and locks.
 //!
 //! ```no_run
 //! use quorate_client::{Client, keys::LockOptions, model::{NamespaceName, keys::Requires}};

@@ -64,6 +64,7 @@ async fn check_in_the_catalog_keeps_a_definition_without_secrets() {
     assert_eq!(found[0]["Type"], "http");
     for (definition, status) in [
         (json!({"Header": {"Authorization": ["a"]}}), 501),
+        (json!({"HTTP": "http://10.0.0.1/?token=a"}), 501),
         (json!({"Headers": {"Authorization": ["a"]}}), 400),
         (json!({"Interval": "10"}), 400),
         (json!({"TLSSkipVerify": "true"}), 400),

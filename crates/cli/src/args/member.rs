@@ -99,7 +99,7 @@ pub(crate) struct DemoteArgs {
     /// The name or the id of the member.
     #[arg(value_name = "MEMBER")]
     pub(crate) id: MemberRef,
-    /// Make it a spare, which takes the vote of a silent voter. Needs feature level 4.
+    /// Make it a spare, which takes the vote of a silent voter.
     #[arg(long)]
     pub(crate) spare: bool,
 }

@@ -84,8 +84,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`Error::Refused`] with `UPGRADE_PENDING` below feature level 3, with `UNIMPLEMENTED` from a member before 0.3.0,
-    /// and with `INVALID_ARGUMENT` if the owner and incarnation have another kind of lease. It is safe to retry.
+    /// [`Error::Refused`] with `INVALID_ARGUMENT` if the owner and incarnation have another kind of lease.
+    /// It is safe to retry.
     pub async fn grant_unguarded_lease(
         &self,
         options: LeaseOptions,

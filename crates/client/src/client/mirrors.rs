@@ -1,4 +1,4 @@
-//! The requests of mirrors, which need feature level 3 and the rule `mirror`.
+//! The requests of mirrors, which need the rule `mirror`.
 
 use quorate_model::{
     CopyChange, Origin, OriginName, Propagate, ResolvedInstance, ServiceName,
@@ -88,7 +88,7 @@ impl Client {
         }
     }
 
-    /// Counts the copies of `origin`, linearizably. Members before 0.4.0 return only the header.
+    /// Counts the copies of `origin`, linearizably.
     pub async fn count_copies(&self, origin: &OriginName) -> Result<ClusterResponse<Option<usize>>, Error> {
         let request = pb::ListCopiesRequest {
             origin: origin.to_string(),

@@ -30,7 +30,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`Error::AccessDenied`] without `cluster-manage`. [`Error::Refused`] with `UPGRADE_PENDING` below feature level 4.
+    /// [`Error::AccessDenied`] without `cluster-manage`.
     /// At least one limit is required.
     pub async fn set_quota(
         &self,

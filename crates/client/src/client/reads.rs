@@ -60,7 +60,6 @@ impl Client {
     }
 
     /// Returns all instances of a service, each with the reason why [`Client::resolve`] returns it for `filter` or not.
-    /// Members of the first release reject the request with `UNIMPLEMENTED`.
     ///
     /// Requests several pages if necessary, each with its own deadline. The header is that of the last page.
     pub async fn explain(&self, service: &ServiceName, filter: Filter) -> Result<ClusterResponse<Explained>, Error> {

@@ -126,7 +126,7 @@ impl Keys {
     ///
     /// # Errors
     ///
-    /// Those of the rollback, and [`Error::Refused`] with `UNIMPLEMENTED` from a member before version 0.4.0.
+    /// Those of the rollback.
     pub async fn preview_rollback(
         &self,
         range: KeyRange,

@@ -44,10 +44,17 @@ struct Stored {
 }
 
 /// Runs before raft, so that this member never campaigns against older members.
-async fn refuse_outdated_cluster(stored: &Stored, connector: &Arc<dyn Connector>) -> Result<(), StartError> {
+async fn refuse_outdated_cluster(
+    own: Identity,
+    stored: &Stored,
+    connector: &Arc<dyn Connector>,
+) -> Result<(), StartError> {
     let addresses: Vec<_> = stored.members.values().map(|info| info.peer_address.clone()).collect();
     for (address, report) in identify_all(connector, &addresses, IDENTIFY_TIMEOUT).await {
-        if let Some(problem) = report.ok().and_then(|report| report.outdated_cluster()) {
+        if let Ok(report) = report
+            && report.identity.is_some_and(|other| other.cluster_id == own.cluster_id)
+            && let Some(problem) = report.outdated_cluster()
+        {
             return Err(StartError::OutdatedCluster { address, problem });
         }
     }
@@ -66,7 +73,7 @@ pub(crate) async fn check(
     let unreadable = |error: io::Error| StartError::Storage(error.to_string());
     let stored = Stored::read(log, snapshots).await.map_err(unreadable)?;
     if log.log().feature_level() < FeatureLevel::SERVED {
-        refuse_outdated_cluster(&stored, connector).await?;
+        refuse_outdated_cluster(own, &stored, connector).await?;
     }
     // Addresses at which another process with the same data may run.
     let recorded = stored

@@ -2,7 +2,6 @@
 
 use std::{io, path, sync::Arc, time::Duration};
 
-use futures::StreamExt as _;
 use quorate_model::{LeaseTtl, Propagate};
 use quorate_prober::Trust;
 use tokio::{

@@ -84,7 +84,8 @@ struct DefinitionFile {
     content: Result<Definitions, Problem>,
 }
 
-/// The inode, the length, and the time of the last change of a file, of its permissions too. Absent if it is unreadable.
+/// The inode, the length, and the time of the last change of a file, of its permissions too. Absent if it is unreadable or
+/// skipped.
 type Stamp = Option<(u64, u64, i64, i64)>;
 
 fn stamp(metadata: &Metadata) -> (u64, u64, i64, i64) {
@@ -151,16 +152,20 @@ impl Directory {
             let message = format!("cannot read the directory {}: {error}", self.path.display());
             io::Error::new(error.kind(), message)
         })?;
+        // A service must not count before the file with its check, which is written right after it.
+        if self.scans > 0 && listed != self.seen {
+            self.seen = listed;
+            return Ok(false);
+        }
         let count = self.files.len();
-        (self.files).retain(|name, _| listed.contains_key(name) || self.seen.contains_key(name));
+        self.files.retain(|name, _| listed.contains_key(name));
         let mut has_changed = self.files.len() != count;
         for (name, stamp) in &listed {
-            let is_settled = self.scans == 0 || self.seen.get(name) == Some(stamp);
             let known = self.files.get(name);
             let is_new = known.is_none_or(|file| file.stamp != *stamp);
             let error = known.and_then(|file| file.content.as_ref().err());
             let is_retried = error.is_some() && self.scans.is_multiple_of(RETRY_SCANS);
-            if !is_settled || !(is_new || is_retried) {
+            if !is_new && !is_retried {
                 continue;
             }
             let content = self.read(name);
@@ -213,8 +218,10 @@ impl Directory {
             }
             let metadata = fs::metadata(entry.path()).ok();
             // Docker creates a directory in place of a missing file.
-            if Format::of(&name).is_some() || !metadata.as_ref().is_some_and(Metadata::is_dir) {
+            if Format::of(&name).is_some() {
                 listed.insert(name, metadata.as_ref().map(stamp));
+            } else if !metadata.as_ref().is_some_and(Metadata::is_dir) {
+                listed.insert(name, None);
             }
         }
         Ok(listed)

@@ -113,7 +113,7 @@ pub struct StatusResponse {
     #[prost(bool, tag = "18")]
     pub details_hidden: bool,
     /// The state of the cluster as this member sees it: `healthy`, `degraded` (there are problems) or `unavailable` (writes
-    /// through this member fail). Empty if details are hidden, and before version 0.4.0. Treat any other value as unknown.
+    /// through this member fail). Empty if details are hidden. Treat any other value as unknown.
     #[prost(string, tag = "19")]
     pub verdict: ::prost::alloc::string::String,
     /// The problems that this member knows, the most severe first.
@@ -908,7 +908,7 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("quorate.cluster.v1.Cluster", "DemoteMember"));
             self.inner.unary(req, path, codec).await
         }
-        /// Makes a voter or a learner a spare. Needs feature level 4. FAILED_PRECONDITION as for RemoveMember.
+        /// Makes a voter or a learner a spare. FAILED_PRECONDITION as for RemoveMember.
         pub async fn make_spare(
             &mut self,
             request: impl tonic::IntoRequest<super::MakeSpareRequest>,
@@ -1192,7 +1192,7 @@ pub mod cluster_server {
             tonic::Response<super::DemoteMemberResponse>,
             tonic::Status,
         >;
-        /// Makes a voter or a learner a spare. Needs feature level 4. FAILED_PRECONDITION as for RemoveMember.
+        /// Makes a voter or a learner a spare. FAILED_PRECONDITION as for RemoveMember.
         async fn make_spare(
             &self,
             request: tonic::Request<super::MakeSpareRequest>,
@@ -3623,7 +3623,7 @@ pub struct AccessRole {
     /// `cluster-manage` or `access-manage`. At most 50.
     #[prost(string, repeated, tag = "2")]
     pub rules: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Its permissions for keys, which need feature level 3. Absent in a response if there are none. If it is absent in a
+    /// Its permissions for keys. Absent in a response if there are none. If it is absent in a
     /// request, the role keeps those that it has.
     #[prost(message, optional, tag = "3")]
     pub key_rules: ::core::option::Option<KeyRules>,
@@ -3652,7 +3652,7 @@ pub struct SetRoleRequest {
     #[prost(message, optional, tag = "1")]
     pub role: ::core::option::Option<AccessRole>,
     /// If present, the request fails with STALE_GENERATION unless the condition holds, or the role already has the
-    /// requested rules. Needs feature level 4. Members before version 0.4.0 ignore this field over gRPC.
+    /// requested rules.
     #[prost(message, optional, tag = "2")]
     pub condition: ::core::option::Option<RoleCondition>,
     /// Sets the role even if that removes the last way to administer the cluster: see `RevokeTokenRequest.force`.
@@ -6556,7 +6556,7 @@ pub struct WriteCopiesRequest {
     /// The changes, in order: at most 256, and 60 KiB.
     #[prost(message, repeated, tag = "4")]
     pub changes: ::prost::alloc::vec::Vec<CopyChange>,
-    /// If present, the write fails after another process has taken the claim. Needs feature level 4.
+    /// If present, the write fails after another process has taken the claim.
     #[prost(uint64, optional, tag = "5")]
     pub process: ::core::option::Option<u64>,
 }
@@ -6888,7 +6888,7 @@ pub mod mirrors_client {
     use tonic::codegen::http::Uri;
     /// Copies of instances that are registered in another cluster or in Consul. `quorate mirror` writes them.
     ///
-    /// A copy is an instance with an origin. Only these methods change it, and they need feature level 3. The cluster
+    /// A copy is an instance with an origin. Only these methods change it. The cluster
     /// manages its lease: 15 seconds after the last renewal the copy is SUSPECT, and 24 hours later it is removed.
     #[derive(Debug, Clone)]
     pub struct MirrorsClient<T> {
@@ -7036,7 +7036,7 @@ pub mod mirrors_client {
             self.inner.unary(req, path, codec).await
         }
         /// Selects the one process that writes the copies of an origin in a namespace. A claim lapses 6 seconds after its last
-        /// renewal. Needs feature level 4, and for a change the rule `mirror` for all copies.
+        /// renewal. A change needs the rule `mirror` for all copies.
         pub async fn claim_origin(
             &mut self,
             request: impl tonic::IntoRequest<super::ClaimOriginRequest>,
@@ -7154,7 +7154,7 @@ pub mod mirrors_server {
             tonic::Status,
         >;
         /// Selects the one process that writes the copies of an origin in a namespace. A claim lapses 6 seconds after its last
-        /// renewal. Needs feature level 4, and for a change the rule `mirror` for all copies.
+        /// renewal. A change needs the rule `mirror` for all copies.
         async fn claim_origin(
             &self,
             request: tonic::Request<super::ClaimOriginRequest>,
@@ -7182,7 +7182,7 @@ pub mod mirrors_server {
     }
     /// Copies of instances that are registered in another cluster or in Consul. `quorate mirror` writes them.
     ///
-    /// A copy is an instance with an origin. Only these methods change it, and they need feature level 3. The cluster
+    /// A copy is an instance with an origin. Only these methods change it. The cluster
     /// manages its lease: 15 seconds after the last renewal the copy is SUSPECT, and 24 hours later it is removed.
     #[derive(Debug)]
     pub struct MirrorsServer<T> {

@@ -97,7 +97,7 @@ pub(super) async fn boot(
     let instances = InstanceClient::new(probing.clone(), consensus.clock());
     let registry = start_registry(&consensus, &connector, &mut *random, probing, process, tasks);
     if let Some(stop) = disk.take_stop() {
-        registry.note_orderly_stop(&stop);
+        registry.note_orderly_stop(stop);
     }
     if let Some(timeline) = &disk.timeline {
         timeline.attach(&consensus, &registry);

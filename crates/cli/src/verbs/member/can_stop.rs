@@ -1,8 +1,7 @@
 //! `member can-stop`: whether the other voters are a healthy and current quorum.
 //!
 //! Readiness and heartbeats outlast a crash by seconds, so a voter counts only if it passes new tests: a linearizable
-//! read, a sync of its disk, and a long message on a new connection to each peer. Members before version 0.4.0 support
-//! only the read and the connections.
+//! read, a sync of its disk, and a long message on a new connection to each peer.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

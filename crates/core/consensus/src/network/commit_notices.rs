@@ -5,7 +5,7 @@ use std::{collections::VecDeque, sync::Arc};
 
 use parking_lot::{Mutex, MutexGuard};
 
-/// The response metadata with which a follower accepts notices. Versions before 0.4.0 respond to every request.
+/// The response metadata with which a follower accepts notices. A leader of 0.4.0 waits for it.
 pub(super) const ACCEPTED: &str = "quorate-commit-notices";
 
 /// For each request that raft is processing on a follower, whether it is a notice. Raft limits their number.

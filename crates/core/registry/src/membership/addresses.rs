@@ -253,8 +253,8 @@ fn moved_members<'a>(
     })
 }
 
-/// Drops the changes after which two members would share an address, members at this feature level could not read one,
-/// or the addresses would exceed the size limit. Returns the reasons.
+/// Drops the changes after which two members would share an address, or the addresses would exceed the size limit.
+/// Returns the reasons.
 fn drop_refused(members: &[Member], changes: &mut Changes) -> Vec<String> {
     let mut reasons = Vec::new();
     loop {

@@ -31,7 +31,7 @@ pub(crate) struct ClientBound {
 }
 
 /// What a process that has closed the connections of its clients leaves for the next one.
-#[derive(Debug)]
+#[derive(Debug, Clone, Copy)]
 pub struct OrderlyStop {
     /// The time of the stop.
     pub at_wall_ms: u64,
@@ -87,14 +87,26 @@ impl Registry {
         }
     }
 
-    /// Shortens the wait for the clients of the last process. gRPC pauses for up to 0.72 times the outage before it
-    /// connects again, and then once more before it opens its stream: together, twice the outage.
-    pub fn note_orderly_stop(&self, stop: &OrderlyStop) {
-        let outage = Duration::from_millis(self.shared.clock.wall_ms().saturating_sub(stop.at_wall_ms));
-        let bound = self.shared.propagation.local().client_bound();
-        bound
-            .reconnect_time
-            .get_or_init(|| stop.bound.saturating_add(outage * 2));
+    /// Shortens the wait for the clients of the last process. Their outage lasts until this member is ready. gRPC pauses
+    /// for up to 0.72 times the outage before it connects again, and once more before it opens its stream: together,
+    /// twice the outage.
+    pub fn note_orderly_stop(&self, stop: OrderlyStop) {
+        let shared = self.shared.clone();
+        let mut readiness = self.readiness();
+        let shortening = async move {
+            if readiness.wait_for(|is_ready| *is_ready).await.is_err() {
+                return;
+            }
+            let outage = Duration::from_millis(shared.clock.wall_ms().saturating_sub(stop.at_wall_ms));
+            let starting = shared.consensus.hub().restarted_ago().unwrap_or_default();
+            let bound = shared.propagation.local().client_bound();
+            bound
+                .reconnect_time
+                .get_or_init(|| stop.bound.saturating_add(starting + outage * 2));
+        };
+        self.shared
+            .tasks
+            .spawn("reconnect-time", TaskPolicy::Expendable, shortening);
     }
 
     pub(crate) fn start_recording_client_bound(&self) {

@@ -197,3 +197,14 @@ fn separate_checks_apply_to_their_service_or_to_all() {
     );
     assert_eq!(fixture.scan(1).0, "h-a:1/1 h-b:1/2");
 }
+
+#[test]
+fn service_does_not_count_before_a_broken_check_that_follows_it() {
+    let mut fixture = Fixture::new(false);
+    fixture.scan(1);
+    fixture.write("web.hcl", &service("web", 1));
+    assert_eq!(fixture.scan(1).0, "");
+    fixture.write("web-check.hcl", "check {");
+    assert_eq!(fixture.scan(1).0, "");
+    assert_eq!(fixture.scan(1).0, INVALID);
+}

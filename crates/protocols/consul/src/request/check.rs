@@ -181,7 +181,12 @@ fn check_external_fields(mut fields: Fields) -> Result<(), Refusal> {
     fields.integer("ExposedPort")?;
     let mut definition = fields.object("Definition")?;
     definition.refuse(&["Header", "Body"], "this part of the definition of a check")?;
-    for name in ["HTTP", "Method", "TCP", "UDP", "GRPC", "OSService", "TLSServerName"] {
+    if definition.text("HTTP")?.contains(['?', '@']) {
+        return Err(Refusal::unsupported(
+            "a query or a user in the definition of a check (HTTP)",
+        ));
+    }
+    for name in ["Method", "TCP", "UDP", "GRPC", "OSService", "TLSServerName"] {
         definition.text(name)?;
     }
     for name in ["TLSSkipVerify", "TCPUseTLS", "GRPCUseTLS", "DisableRedirects"] {
