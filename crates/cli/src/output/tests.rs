@@ -552,7 +552,6 @@ fn status_of_older_members_prints_the_cluster_and_one_member() {
             diagnoses: ids.map(|id| (id, Diagnosis::default())).collect(),
             responses,
             errors: errors.into(),
-            ..MemberStatuses::default()
         }
     };
     let both = all(vec![first.clone(), leader]);

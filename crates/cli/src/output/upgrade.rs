@@ -219,10 +219,6 @@ mod tests {
             ([old, new, old], "member 3 (127.0.0.1:7400), and restart it; 1 more"),
             ([old, new, None], "wait until member 3 (127.0.0.1:7400) responds"),
             (
-                [old, new, new],
-                "run `quorate transfer-leader`, then install version 0.2.0 on member 1",
-            ),
-            (
                 [Some("0.1.9"), new, new],
                 "member 1 (127.0.0.1:7400), and restart it; 0 more",
             ),

@@ -16,6 +16,7 @@ use crate::ClusterResponse;
 
 /// A lease with its instances and its retained outcomes. It has lapsed if it was not renewed within its TTL.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "it has the fields of the message")]
 pub struct LeaseState {
     /// The lease as it was granted.
     pub lease: Lease,

@@ -111,7 +111,6 @@ impl Wrapper {
         };
         let catalog = Catalog {
             services: [(self.options.key.clone(), Arc::new(service))].into(),
-            ..Catalog::default()
         };
         let (_sender, catalogs) = watch::channel(Arc::new(catalog));
         let create = || Registrar::new(&self.host, Role::Wrapper, address, lease, prober);

@@ -96,12 +96,7 @@ pub(super) async fn boot(
     consensus.report_disk(space.unwrap_or_default());
     let instances = InstanceClient::new(probing.clone(), consensus.clock());
     let registry = start_registry(&consensus, &connector, &mut *random, probing, process, tasks);
-    if let Some(stop) = disk.take_stop() {
-        registry.note_orderly_stop(stop);
-    }
-    if let Some(timeline) = &disk.timeline {
-        timeline.attach(&consensus, &registry);
-    }
+    attach_disk(&disk, &consensus, &registry);
     peer_server.stop().await;
     let dns_queries = serve_peers(peer_listener, tls, &consensus, &registry, &tasks.peers);
     enter_cluster(&config, &consensus, (&disk, had_data), &mut *random, &connector, tasks).await?;
@@ -125,6 +120,16 @@ pub(super) async fn boot(
         peers: config.start_mode().peers().to_vec(),
         connector,
     })
+}
+
+/// Connects the parts of the disk that need the running registry.
+fn attach_disk(disk: &OpenDisk, consensus: &Consensus, registry: &Registry) {
+    if let Some(stop) = disk.take_stop() {
+        registry.note_orderly_stop(stop);
+    }
+    if let Some(timeline) = &disk.timeline {
+        timeline.attach(consensus, registry);
+    }
 }
 
 /// Bootstraps the cluster if the member has to. Fails if the member must not serve clients.

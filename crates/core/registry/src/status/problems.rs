@@ -67,14 +67,8 @@ impl Shared {
                 advice,
             ));
         }
-        if self.consensus.view().needs_upgrade() {
-            problems.push(own(
-                ProblemKind::NotReady,
-                "serves no clients",
-                &self.membership.upgrade_obstacle(),
-            ));
-        } else if let Some(obstacle) = self.access_policy.obstacle(&self.consensus.view()) {
-            problems.push(own(ProblemKind::NotReady, "serves no clients", obstacle));
+        if let Some(obstacle) = self.serving_obstacle() {
+            problems.push(own(ProblemKind::NotReady, "serves no clients", &obstacle));
         } else if !status.ready && Verdict::of(&problems) != Verdict::Unavailable {
             // An outage would already explain it.
             let fault = "is not ready: it has not caught up with a leader";
@@ -126,6 +120,15 @@ impl Shared {
         problems.extend(moved.map(|(member, checks)| instances_unreachable(status, member, checks)));
         problems.sort_by_key(|problem| (problem.kind, problem.member));
         problems
+    }
+
+    /// Why this member refuses clients although it may have a quorum, and what to do.
+    fn serving_obstacle(&self) -> Option<String> {
+        let state = self.consensus.view();
+        if state.needs_upgrade() {
+            return Some(self.membership.upgrade_obstacle());
+        }
+        self.access_policy.obstacle(&state).map(str::to_owned)
     }
 }
 

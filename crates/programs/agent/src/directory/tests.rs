@@ -146,7 +146,7 @@ fn odd_entries_do_not_affect_the_others() {
     let (services, messages) = fixture.scan(1);
     assert_eq!(services, "h-a:1/0");
     assert!(
-        messages.ends_with(".hcl") && messages.contains("a.yaml: note: skipped"),
+        messages.lines().count() == 1 && messages.contains("a.yaml: note: skipped"),
         "{messages}"
     );
     symlink("..2", root.join("..new")).unwrap();
