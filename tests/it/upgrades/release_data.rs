@@ -81,7 +81,10 @@ async fn open_all(version: &str, count: usize, commands: &[(&str, i32)]) {
     let unpacked = unpack(version).await;
     for engine in ENGINES {
         let data = unpacked.path().join(engine);
-        let stored = read_json(&data.join("answers.json"));
+        let mut stored = read_json(&data.join("answers.json"));
+        if ["0.2.0", "0.3.0"].contains(&version) {
+            add_effects_of_level_4(&mut stored["answers"]);
+        }
         let answers = stored["answers"].as_object().unwrap();
         assert_eq!(answers.len(), count);
         // Version 0.1.0 has no tokens.
@@ -107,6 +110,21 @@ async fn open_all(version: &str, count: usize, commands: &[(&str, i32)]) {
                 opened.run(&command, Some(ADMIN)).await.exited_with(*code);
             }
         }
+    }
+}
+
+/// The cluster raises itself to this level, at which Consul's weight for warnings and a missing port count in all APIs.
+fn add_effects_of_level_4(answers: &mut Value) {
+    for instance in answers["default instances shop"]["instances"].as_array_mut().unwrap() {
+        if instance["weight"] == 500 && instance["health"] == "warning" {
+            instance["weight"] = 200.into();
+        }
+    }
+    for instance in answers["default instances x--app_231"]["instances"]
+        .as_array_mut()
+        .unwrap()
+    {
+        instance["endpoints"][0]["protocol"] = "no-port".into();
     }
 }
 
