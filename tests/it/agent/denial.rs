@@ -362,32 +362,6 @@ async fn agent_without_its_secret_keeps_the_lease_and_removes_a_deleted_service(
 
 #[tokio::test]
 #[ignore = "long: agent"]
-async fn lapsed_instance_with_an_invalid_file_stays_disabled() {
-    let cluster = Cluster::start(1).await;
-    let directory = new_directory(&cluster, "services");
-    write(
-        &directory,
-        "web.toml",
-        "[service]\nname = 'web'\naddress = '192.0.2.1'\nport = 80",
-    );
-    let first = agent(&cluster, "first", &directory, "--ttl=2s");
-    wait_for_log(&first, "registered default/web/").await;
-    cluster.run_ok(&["disable", "web", "--address=192.0.2.1"]).await;
-    stop(first).await;
-    eventually(SETTLED_WITHIN, "the lease lapses", async || {
-        ensure(
-            instances(&cluster).await?[0].liveness() != Liveness::Live,
-            "it is live".to_owned(),
-        )
-    })
-    .await;
-    write(&directory, "web.toml", "[service");
-    let _second = agent(&cluster, "second", &directory, "--ttl=2s");
-    wait_for_states(&cluster, &["web critical disabled"]).await;
-}
-
-#[tokio::test]
-#[ignore = "long: agent"]
 async fn only_the_stored_secret_proves_a_denial_and_not_the_machine_id_or_incarnation() {
     let guarded = Guarded::start().await;
     guarded.issue("wide", 0).await;

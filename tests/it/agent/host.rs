@@ -267,11 +267,15 @@ async fn read_only_mount_protects_only_the_files_of_a_projected_volume() {
     let check = ["agent", "--check", "--allow-scripts", path];
     assert_eq!(run(check).await.exited_with(1).stdout, "");
     shell(&format!("mount --bind {path} {path}; mount -o remount,bind,ro {path}")).await;
-    let output = run(check).await.stdout;
+    let refusal = run(check).await.exited_with(1).stderr;
     shell(&format!("umount {path}")).await;
-    assert!(output.contains("/web/") && !output.contains("/open/"), "{output}");
+    assert!(
+        refusal.contains("open.hcl") && !refusal.contains("web.hcl"),
+        "{refusal}"
+    );
 
     fs::remove_file(volume.join("..data")).unwrap();
+    fs::remove_file(volume.join("web.hcl")).unwrap();
     set_mode(&volume.join("open.hcl"), 0o644);
     shell(&format!("mount --bind {path} {path}; mount -o remount,bind,ro {path}")).await;
     let output = run(check).await.stdout;

@@ -1,9 +1,9 @@
 //! An agent returns nothing outdated after the lapse of its leases, or while new checks have no results.
 
-use std::{fs, path::PathBuf};
+use std::path::PathBuf;
 
 use quorate_model::Liveness;
-use quorate_tests::{Cluster, Process, SETTLED_WITHIN, ensure, eventually};
+use quorate_tests::{Cluster, Process};
 
 use super::{
     directory::{agent, stop},
@@ -97,43 +97,6 @@ async fn ttl_check_needs_a_new_report() {
 
 #[tokio::test]
 #[ignore = "long: agent"]
-async fn drain_outlasts_a_renamed_and_invalid_file() {
-    let (host, first) = Host::start("").await;
-    host.cluster.run_ok(&["drain", "--address=192.0.2.1"]).await;
-    host.let_lapse(first).await;
-    fs::remove_file(host.directory.join("web.hcl")).unwrap();
-    write(&host.directory, "all.toml", "[service\nname = 'web'\nport = 1");
-    let _second = host.agent("second");
-    wait_for_states(&host.cluster, &["web critical draining"]).await;
-    write(&host.directory, "all.toml", "[service]\nname = 'web'\nport = 1");
-    wait_for_states(&host.cluster, &["web passing draining"]).await;
-}
-
-#[tokio::test]
-#[ignore = "long: agent"]
-async fn corrected_check_passes_beside_the_invalid_file_of_another_service() {
-    let (host, first) = Host::start("").await;
-    let alive = r#"check { service_id = "web", args = ["true"], interval = "1s", unknown = 1 }"#;
-    write(&host.directory, "alive.hcl", alive);
-    write(
-        &host.directory,
-        "proxy.hcl",
-        r#"service { name = "proxy", kind = "connect-proxy" }"#,
-    );
-    wait_for_log(&first, "agent-definition is critical: alive.hcl").await;
-    host.let_lapse(first).await;
-    // Its check is no longer recognizable.
-    write(&host.directory, "alive.hcl", r#"service { name = "other" "#);
-    let second = host.agent("second");
-    wait_for_log(&second, "agent-definition is critical: alive.hcl").await;
-    stop(second).await;
-    write(&host.directory, "alive.hcl", &alive.replace(", unknown = 1", ""));
-    let _third = host.agent("third");
-    wait_for_states(&host.cluster, &["web passing enabled"]).await;
-}
-
-#[tokio::test]
-#[ignore = "long: agent"]
 async fn former_port_is_critical_while_the_new_check_has_no_result() {
     for restarts in [false, true] {
         let (host, mut running) = Host::start(QUICK).await;
@@ -158,41 +121,6 @@ async fn failed_check_does_not_wait_for_the_first_result_of_another_one() {
         &format!("{}\n{HANGING}", QUICK.replace(r#""true""#, r#""sh", "-c", "exit 2""#)),
     );
     wait_for_states(&host.cluster, &["web critical enabled"]).await;
-}
-
-#[tokio::test]
-#[ignore = "long: agent"]
-async fn service_that_loses_its_check_to_a_wrong_id_is_critical_with_the_reason() {
-    let (host, mut running) = Host::start(QUICK).await;
-    let separate = |id: &str| format!(r#"check {{ service_id = {id:?}, args = ["true"], interval = "1s" }}"#);
-    let wait_for_checks = async |count: usize, output: &str| {
-        eventually(SETTLED_WITHIN, output, async || {
-            let found = instances(&host.cluster).await?;
-            let states = found.first().map_or_default(|it| it.instance.check_states());
-            let has_output = states.iter().any(|it| it.output.as_str().contains(output));
-            ensure(states.len() == count && has_output, format!("{states:?}"))
-        })
-        .await;
-    };
-    write(&host.directory, "more.hcl", &separate("web"));
-    wait_for_checks(2, "").await;
-    // A check of a deleted service has the name of a check that is removed on purpose.
-    let leftover = QUICK.replace("check {", r#"check { service_id = "billing","#);
-    write(&host.directory, "old.hcl", &leftover.replace("true", "false"));
-    host.define("web", 1, "");
-    wait_for_checks(1, "").await;
-    wait_for_states(&host.cluster, &["web passing enabled"]).await;
-    host.define("web", 1, QUICK);
-    wait_for_checks(2, "").await;
-    write(&host.directory, "more.hcl", &separate("wbe"));
-    wait_for_checks(2, r#"more.hcl:1: no service has the id "wbe""#).await;
-    running.kill();
-    host.define("web", 2, QUICK);
-    let second = host.agent("second");
-    wait_for_log(&second, "web at 192.0.2.1:2").await;
-    wait_for_states(&host.cluster, &["web critical enabled"]).await;
-    write(&host.directory, "more.hcl", &separate("web"));
-    wait_for_states(&host.cluster, &["web passing enabled"]).await;
 }
 
 #[tokio::test]

@@ -162,5 +162,5 @@ async fn agent_and_mirrors_keep_a_large_service_whole() {
     let Some(release) = Release::last() else { return };
     let _released = mirror(&release.environment(), "released", &from, &target);
     let copies = wait_for_instances(&target, "web", 3).await;
-    assert_eq!(copies[2]["metadata"]["quorate.truncated"], "");
+    assert_whole(&copies[2]);
 }
