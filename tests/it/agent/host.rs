@@ -256,7 +256,7 @@ async fn read_only_mount_protects_only_the_files_of_a_projected_volume() {
     let volume = new_directory(&cluster, "volume");
     fs::create_dir(volume.join("..1")).unwrap();
     for (name, file) in [("web", "..1/web.hcl"), ("open", "open.hcl")] {
-        let text = format!(r#"service {{ name = "{name}", check {{ args = ["true"], interval = "1s" }} }}"#);
+        let text = format!(r#"service {{ name = "{name}", port = 1, check {{ args = ["true"], interval = "1s" }} }}"#);
         write(&volume, file, &text);
         set_mode(&volume.join(file), 0o777);
     }
