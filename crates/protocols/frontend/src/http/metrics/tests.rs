@@ -260,7 +260,7 @@ const LINES: &[&str] = &[
 #[test]
 fn each_metric_has_its_line() {
     let zone = GuardScope::Zone("eu-1".parse().unwrap());
-    let text = render(&metrics([zone, GuardScope::Cluster]), &[requests()], &BTreeMap::new());
+    let text = member_page(&metrics([zone, GuardScope::Cluster]), &[requests()], &BTreeMap::new()).render();
     let version = env!("CARGO_PKG_VERSION");
     let info = format!(
         "quorate_info{{cluster_id=\"00000000000000000000000000000abc\",member_id=\"2\",version=\"{version}\"}} 1"
@@ -278,7 +278,7 @@ fn unknown_values_have_no_metric() {
     let mut metrics = metrics([]);
     metrics.status.header.staleness = None;
     metrics.status.value.audit = None;
-    let text = render(&metrics, &[], &BTreeMap::new());
+    let text = member_page(&metrics, &[], &BTreeMap::new()).render();
     assert!(
         ["staleness", "disk_free", "quorate_guard_", "audit"]
             .iter()
@@ -290,7 +290,7 @@ fn unknown_values_have_no_metric() {
 #[test]
 fn number_of_guard_metrics_is_limited() {
     let services = (0..GUARDS_MAX + 5).map(|number| GuardScope::Namespace(format!("n{number}").parse().unwrap()));
-    let text = render(&metrics(services), &[], &BTreeMap::new());
+    let text = member_page(&metrics(services), &[], &BTreeMap::new()).render();
     let named = text
         .lines()
         .filter(|line| line.starts_with("quorate_guard_suspect_instances{"));
@@ -299,7 +299,9 @@ fn number_of_guard_metrics_is_limited() {
 
 #[test]
 fn histograms_have_a_line_for_each_bound_and_for_their_totals() {
-    let text = histograms::render(&Measurements::default(), &[requests()]);
+    let mut page = Page::default();
+    record_durations(&mut page, &Measurements::default(), &[requests()]);
+    let text = page.render();
     let labels = "protocol=\"http\",method=\"Registry.Resolve\"";
     for line in [
         "# TYPE quorate_request_duration_seconds histogram".to_owned(),
@@ -323,7 +325,7 @@ fn zone_with_an_unknown_survival_has_no_series() {
         survives,
     });
     metrics.status.value.zones = zones.into();
-    let text = render(&metrics, &[], &BTreeMap::new());
+    let text = member_page(&metrics, &[], &BTreeMap::new()).render();
     let series: Vec<&str> = text.lines().filter(|line| line.contains("lost_zone")).collect();
     assert_eq!(series, [r#"quorate_survives_zone_loss{lost_zone="a"} 0"#]);
 }

@@ -1,0 +1,5 @@
+//! Turns on the features of libraries that only tests need.
+//!
+//! Cargo compiles a library, and all crates that use it, once for each set of features. As a default member of the
+//! workspace, this crate gives `cargo run` the set of `cargo test --workspace`. No crate depends on it, so
+//! `cargo install` and `--package quorate-cli` build without these features.
