@@ -61,7 +61,7 @@ pub(crate) use callers::{CallersView, GraphView};
 pub(crate) use catalog::{
     AvailabilityView, DeregisteredView, InstancesView, PickView, RegisteredView, ReportedView, ServicesView,
 };
-pub(crate) use cluster::MemberStatuses;
+pub(crate) use cluster::{MemberStatuses, NoStatus};
 pub(crate) use contexts::ContextsView;
 use escape::{escape_bytes, escape_invisible, escape_invisible_json};
 pub(crate) use explain::ExplainedView;

@@ -1,14 +1,12 @@
 //! Accepts connections from clients and members, and limits their number.
 
 mod acceptor;
-mod backlog;
 mod client_hello;
 mod connection;
 mod contact;
 mod dns;
 mod half_close;
 mod handshakes;
-mod read_ahead;
 mod replay;
 mod send_queues;
 
@@ -33,13 +31,11 @@ use tokio_util::sync::CancellationToken;
 use crate::tls::ListenerTls;
 use acceptor::Acceptor;
 pub(crate) use acceptor::SURPLUS_MAX;
-pub(crate) use backlog::Backlog;
 pub(crate) use connection::Connection;
 pub use dns::DnsSockets;
 pub(crate) use dns::serve_dns_over_udp;
 pub(crate) use half_close::{HalfClose, LastRequest, Pauses};
 pub(crate) use handshakes::HANDSHAKES_MAX;
-pub(crate) use read_ahead::ReadAhead;
 pub(crate) use send_queues::{QueuedBody, SendQueues};
 
 /// The kernel closes a connection whose other end accepts no data for this time. HTTP/2 keepalive, which takes half as

@@ -30,31 +30,11 @@ const CLIENTS_MAX: u32 = 20_000;
 pub(crate) enum Verb {
     /// Compare Quorate with other systems in local clusters.
     ///
-    /// The other systems are etcd, ZooKeeper and Consul. Three baselines show the limits of this machine: a gRPC
-    /// server with a constant response (echo), a file that is appended to and synced (disk), and the raft library in
-    /// memory (openraft). Results are stored in --data-dir, so that an interrupted run can be continued.
+    /// The other systems are etcd, ZooKeeper and Consul.
+    /// Results are stored in --data-dir, so that an interrupted run can be continued.
     Run(RunArgs),
-    /// Plot the results of `run` as SVG files.
-    ///
-    /// One plot each for the number of registered instances (--loaded), members (--members) and watchers, if it was
-    /// measured in more than one size.
-    Plot {
-        /// The data directories of the runs.
-        #[arg(required = true, value_name = "DIR")]
-        runs: Vec<PathBuf>,
-        /// The directory for the plots.
-        #[arg(long, value_name = "DIR", default_value = ".")]
-        into: PathBuf,
-    },
     /// Measure a running etcd cluster as `quorate bench` measures Quorate, and print the figures as JSON.
     Etcd(EtcdArgs),
-    /// Serve a constant response at this address. Used by `run`.
-    #[command(hide = true)]
-    Echo {
-        /// The address to listen on.
-        #[arg(value_parser = MemberAddress::from_input)]
-        address: MemberAddress,
-    },
 }
 
 /// See [`Verb::Run`].

@@ -24,7 +24,6 @@ mod member;
 mod memory;
 mod network;
 mod partial;
-mod plot;
 mod preload;
 mod restart;
 mod run;
@@ -35,7 +34,6 @@ pub(crate) use comparison::{Comparison, Row};
 pub(crate) use fleet::CLIENTS_STEP;
 pub(crate) use journal::Window;
 pub(crate) use network::enter_own_namespace;
-pub(crate) use plot::plot;
 pub(crate) use run::run;
 pub(crate) use stage::{Stage, Unit};
 

@@ -8,11 +8,10 @@ mod output;
 mod peer;
 mod targets;
 
-use std::{process::ExitCode, thread::available_parallelism};
+use std::process::ExitCode;
 
 use clap::Parser as _;
 use quorate_bench::{Error, adapter::hold_with, find_max};
-use quorate_model::MemberAddress;
 use rustix::process::{Resource, geteuid, getrlimit, setrlimit};
 use serde::Serialize;
 use tokio::runtime::Builder;
@@ -20,7 +19,7 @@ use tokio::runtime::Builder;
 use args::{EtcdArgs, EtcdVerb, Verb};
 use output::ComparisonView;
 use peer::Peer;
-use targets::{EtcdCluster, echo};
+use targets::EtcdCluster;
 
 /// The allocator of `quorate`, so that callers cost the same as those of `quorate bench`.
 #[global_allocator]
@@ -28,13 +27,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     let verb = Verb::parse();
-    let runtime = if matches!(verb, Verb::Echo { .. }) {
-        // As many threads as a member uses for clients.
-        let threads = available_parallelism().map_or(1, |processors| (processors.get() - 1).max(1));
-        Builder::new_multi_thread().worker_threads(threads).enable_all().build()
-    } else {
-        Builder::new_current_thread().enable_all().build()
-    };
+    let runtime = Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Error::Refused(format!("cannot start the async runtime: {error}")));
     match runtime.and_then(|runtime| runtime.block_on(run(verb))) {
         Ok(output) => {
@@ -74,13 +67,7 @@ async fn run(verb: Verb) -> Result<String, Error> {
             let view = ComparisonView::from(&comparison);
             Ok(if args.json { json(&view) } else { view.text() })
         }
-        Verb::Plot { runs, into } => {
-            let files = compare::plot(&runs, &into)?;
-            let files: Vec<_> = files.iter().map(|file| file.display().to_string()).collect();
-            Ok(files.join("\n"))
-        }
         Verb::Etcd(args) => measure_etcd(args).await,
-        Verb::Echo { address } => serve_echo(&address).await.map(|()| String::new()),
     }
 }
 
@@ -108,11 +95,6 @@ async fn measure_etcd(EtcdArgs { endpoints, verb }: EtcdArgs) -> Result<String, 
     })
 }
 
-async fn serve_echo(address: &MemberAddress) -> Result<(), Error> {
-    let refused = |error| Error::Target(format!("{address} cannot be used: {error}"));
-    let listener = echo::listen(&address.to_string()).map_err(refused)?;
-    echo::serve_echo(listener).await.map_err(refused)
-}
 
 fn json(output: &impl Serialize) -> String {
     serde_json::to_string_pretty(output).expect("the output has text keys and plain values only")

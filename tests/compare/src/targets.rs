@@ -12,24 +12,19 @@ use tonic::transport::{Channel, Endpoint};
 use crate::Peer;
 
 mod consul;
-mod disk;
-pub(crate) mod echo;
 pub(crate) mod etcd;
 mod keys;
-mod raft;
 mod zookeeper;
 
 pub(crate) use self::{
     consul::ConsulLoadTarget,
-    disk::DiskLoadTarget,
     etcd::{EtcdCluster, EtcdLoadTarget},
     keys::{KeyCall, KeyLoadTarget, VALUE_LEN},
-    raft::RaftLoadTarget,
     zookeeper::ZooKeeperLoadTarget,
 };
-use self::{consul::ConsulWatchTarget, echo::EchoLoadTarget, etcd::EtcdWatchTarget, keys::KeyWatchTarget};
+use self::{consul::ConsulWatchTarget, etcd::EtcdWatchTarget, keys::KeyWatchTarget};
 
-/// Measures the calls of a product that has servers.
+/// Measures the calls of a product.
 pub(crate) async fn load(peer: Peer, plan: &LoadPlan) -> Result<LoadFigures, Error> {
     let plan = plan.checked()?;
     let is_quorate_only = matches!(
@@ -44,9 +39,6 @@ pub(crate) async fn load(peer: Peer, plan: &LoadPlan) -> Result<LoadFigures, Err
         }
         (Peer::Etcd, _) if !is_quorate_only => {
             run_load(EtcdLoadTarget::new(&plan, &run_name())?, plan, pending()).await
-        }
-        (Peer::Echo, Workload::Resolve | Workload::Pick) => {
-            run_load(EchoLoadTarget::new(&plan)?, plan, pending()).await
         }
         (Peer::ZooKeeper, workload) if !workload.renews() && !is_quorate_only => {
             run_load(ZooKeeperLoadTarget::new(&plan, &run_name()), plan, pending()).await
@@ -65,7 +57,7 @@ pub(crate) async fn watch(peer: Peer, plan: &WatchPlan) -> Result<WatchFigures, 
         Peer::Quorate | Peer::QuorateSegments => quorate_bench::watch(plan, pending()).await,
         Peer::Etcd => watch_with(plan, pending(), EtcdWatchTarget::new).await,
         Peer::Consul => watch_with(plan, pending(), ConsulWatchTarget::new).await,
-        Peer::ZooKeeper | Peer::Echo | Peer::Disk | Peer::OpenRaft => Err(peer.unsupported()),
+        Peer::ZooKeeper => Err(peer.unsupported()),
     }
 }
 
@@ -94,7 +86,6 @@ pub(crate) async fn leader_address(peer: Peer, addresses: &[MemberAddress]) -> R
         }
         Peer::ZooKeeper => zookeeper::leader_address(addresses).await,
         Peer::Consul => consul::leader_address(addresses).await,
-        Peer::Echo | Peer::Disk | Peer::OpenRaft => Err(peer.unsupported()),
     }
 }
 

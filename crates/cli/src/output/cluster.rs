@@ -23,7 +23,22 @@ pub(crate) struct MemberStatuses {
     /// The verdict and the problems in each response.
     pub(super) diagnoses: BTreeMap<MemberId, Diagnosis>,
     /// The error at each address without a response.
-    pub(crate) errors: Vec<(MemberAddress, String)>,
+    pub(crate) errors: Vec<(MemberAddress, NoStatus)>,
+}
+
+/// Why a member has not reported its status.
+#[derive(Debug, Clone)]
+pub(crate) struct NoStatus {
+    /// Shown in place of its role.
+    pub(crate) summary: &'static str,
+    pub(crate) problem: String,
+}
+
+impl NoStatus {
+    pub(crate) fn wrong_address(problem: String) -> Self {
+        let summary = "wrong address";
+        Self { summary, problem }
+    }
 }
 
 /// The members of the cluster. Members that did not respond are included with the details that others reported.
@@ -58,6 +73,8 @@ struct MemberStatusView {
     problem: String,
     #[serde(skip)]
     peer_address: String,
+    #[serde(skip)]
+    role_text: &'static str,
     #[serde(skip)]
     matched_index: Option<u64>,
 }
@@ -138,7 +155,8 @@ impl ClusterStatusView {
                 let response = responses.iter().find(|response| response.header.member_id == member.id);
                 let revision = response.map(|response| response.header.revision.get());
                 let error = errors.iter().find(|(address, _)| *address == member.client_address);
-                let problem = error.map_or("another member responds there".to_owned(), |(_, error)| error.clone());
+                let elsewhere = || NoStatus::wrong_address("another member responds there".to_owned());
+                let NoStatus { summary, problem } = error.map_or_else(elsewhere, |(_, error)| error.clone());
                 MemberStatusView {
                     id: member.id.get(),
                     name: member_name(member.id.get()),
@@ -149,6 +167,7 @@ impl ClusterStatusView {
                     voter: member.voter,
                     details: newest.map_or_default(|it| details_in(it, member.id)),
                     role: response.map_or("", |response| response.value.role.as_str()),
+                    role_text: response.map_or(summary, |response| response.value.role.as_str()),
                     ready: response.map(|response| response.value.ready),
                     revision,
                     lag: revision.and_then(|revision| latest?.checked_sub(revision)),
@@ -214,27 +233,11 @@ impl ClusterStatusView {
 impl MemberStatusView {
     /// Marks a spare without a status, which would look like a failed voter.
     fn role_cell(&self) -> String {
-        let text = self.role_text();
+        let text = self.role_text;
         if self.role.is_empty() && self.details.spare {
             return format!("{text} (spare)");
         }
         self.details.role_or(text)
-    }
-
-    fn role_text(&self) -> &'static str {
-        if !self.role.is_empty() {
-            return self.role;
-        }
-        let has = |word| self.problem.contains(word);
-        if has("waits for a cluster") || has("is starting") {
-            "starting"
-        } else if has("TLS") || has("certificate") {
-            "TLS error"
-        } else if has("belongs to cluster") || has("another member") {
-            "wrong address"
-        } else {
-            "no response"
-        }
     }
 
     fn silent_for(&self) -> Option<String> {

@@ -56,13 +56,9 @@ pub(super) async fn run(context: &Context, args: &RunArgs) -> Result<ExitCode, F
     Ok(supervisor::exit_like(status))
 }
 
-/// Prints a message of `run` or `agent`. Members also advise a takeover or force, for which these have no flags.
+/// Prints a message of `run` or `agent`.
 pub(super) fn log(text: &str) {
-    let text = text.replace(
-        " or take it over",
-        ", or remove that instance with `quorate deregister`",
-    );
-    output::print_message(text.replace("; wait for more instances, or force the change", ""));
+    output::print_message(text);
 }
 
 // === impl Supervised ===

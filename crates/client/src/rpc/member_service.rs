@@ -5,7 +5,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use http::{Request, Response};
+use http::{HeaderName, HeaderValue, Request, Response};
 use tonic::{
     body::Body,
     transport::{self, Channel},
@@ -13,6 +13,12 @@ use tonic::{
 use tower::Service;
 
 use crate::credentials::Credentials;
+
+/// Without this header, members assume the default limit of gRPC clients.
+const MAX_RESPONSE_BYTES: HeaderName = HeaderName::from_static("quorate-max-response-bytes");
+
+/// 64 MiB, the longest message that the client decodes.
+const ACCEPTED_LEN: HeaderValue = HeaderValue::from_static("67108864");
 
 /// A channel to a member that adds the token and the id of the client to each request. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -40,6 +46,7 @@ impl Service<Request<Body>> for MemberService {
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         self.credentials.add_headers(request.headers_mut());
+        request.headers_mut().insert(MAX_RESPONSE_BYTES, ACCEPTED_LEN);
         self.channel.call(request)
     }
 }

@@ -65,8 +65,6 @@ pub(crate) struct Health {
     pub(crate) heartbeats_paused: Flag,
     /// The leader rejects commands that make the state grow.
     pub(crate) read_only: Flag,
-    /// The state machine of a voter falls behind.
-    pub(crate) has_late_voter: watch::Sender<bool>,
     pub(crate) causes: Causes,
     pub(crate) snapshot_transfers: SnapshotTransfers,
     pub(crate) catch_ups: CatchUps,
@@ -126,7 +124,6 @@ impl Health {
             abstains: Flag::default(),
             heartbeats_paused: Flag::default(),
             read_only: Flag::default(),
-            has_late_voter: watch::Sender::default(),
             causes: Causes::default(),
             snapshot_transfers: SnapshotTransfers::default(),
             catch_ups: CatchUps::default(),

@@ -49,16 +49,10 @@ pub use handle::{Consensus, ConsensusParts, Exchange, MemberHealth, MembershipCh
 pub use health::{DiskSpace, Shortage};
 pub use meters::Measurements;
 pub use network::{
-    Addresses, Applicant, BootstrapProgress, BoxIo, CallerHandler, CallerQuery, CallerRecord, CallerRecords,
-    CallingMember, Connector, Io, JoinError, JoinHandler, LastRenewal, MemberList, MemberOutcome, MemberRequest,
-    MembershipHandler, NodeReport, Observation, PeerRequestError, PropagationHandler, PropagationQuery,
-    PropagationStatus, ProposedCommand, RenewalError, RenewalHandler, RenewalReplication, RenewalSnapshot,
-    RenewalTable, ReplicationOutcome, TokenReport, identify, identify_all, peer_routes, request_join,
-    request_removal_status, resolve_all, starting_routes,
+    Addresses, Applicant, BootstrapProgress, BoxIo, CallingMember, Connector, Io, JoinError, JoinHandler, MemberList,
+    MemberOutcome, MemberRequest, MembershipHandler, NodeReport, PeerRequestError, ProposedCommand, identify,
+    identify_all, peer_network, peer_routes, request_join, request_removal_status, resolve_all, starting_routes,
 };
-pub use network::{DnsNameRange, DnsNames, DnsQueries, DnsQuery, DnsRequest, DnsResponse, with_dns_service};
-pub use network::{ProbeHandler, ProbeOutcome, ProbeRequest, Substitutes, with_probe_service};
-pub use network::{TimelineHandler, TimelineRange, with_timeline_service};
 pub use problem::{Problem, ProblemKind};
 pub use process::Process;
 pub use status::{ClusterView, Member, MemberRole, Role, Status};

@@ -163,7 +163,6 @@ impl StateMachine {
             );
         }
         self.observe_cluster_change(&entry, stepped_from_ms, &expired_tokens);
-        let started = Instant::now();
         let outcome = match entry.payload.content {
             EntryPayload::Normal(command) => {
                 Some(self.apply_command(at, &entry.log_id.leader_id, &command, stepped_from_ms, expired_tokens)?)
@@ -181,11 +180,7 @@ impl StateMachine {
         self.last_applied = Some(entry.log_id);
         self.log_clock.applied(&entry.log_id.leader_id, self.state.log_time());
         let revision = self.state.revision();
-        Ok(outcome.map(|outcome| Applied {
-            revision,
-            outcome,
-            apply_time: started.elapsed(),
-        }))
+        Ok(outcome.map(|outcome| Applied { revision, outcome }))
     }
 
     /// The revision that the entry at `index` gets.
@@ -347,9 +342,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 yield_now().await;
                 turn_began = Instant::now();
             }
+            let started = Instant::now();
             let applied = self.apply_entry(entry)?;
+            let is_long = started.elapsed() >= LONG_ENTRY;
             self.store_level(self.state.feature_level()).await?;
-            let is_long = applied.as_ref().is_some_and(|it| it.apply_time >= LONG_ENTRY);
             responses.extend(responder.map(|responder| (responder, applied)));
             if is_long || responses.len() >= RESPONSES_MAX {
                 self.publish(&mut responses);

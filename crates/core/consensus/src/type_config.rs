@@ -33,8 +33,6 @@ pub struct Applied {
     pub revision: Revision,
     /// Outcome of the command.
     pub outcome: Outcome,
-    /// The time that the leader needed to apply it. Zero if the leader is too old to report it.
-    pub apply_time: Duration,
 }
 
 /// Data of a member in the membership, besides its id.

@@ -1,102 +1,67 @@
-//! Admission of writes: limits on writes in flight, and checks before a command is proposed.
-
-mod budget;
-mod corrections;
-mod cost;
-mod fan_out;
-mod rests;
-mod window;
+//! Admission of writes: one fair queue for the writes in flight, and checks before a command is proposed.
+//!
+//! Every write waits for all earlier log entries. So a member limits the cost of its writes in flight, and serves its
+//! callers in turn. See docs/adr/0060-cost-of-writes.md.
 
 use std::{fmt::Display, sync::Arc};
 
 use bytes::Bytes;
 use quorate_model::{InstanceSpec, keys::limits::TRANSACTION_LEN_MAX};
-use quorate_state::{Authorization, Command, Rejection, State};
-use tokio::{
-    sync::watch,
-    time::{Instant, timeout_at},
-};
+use quorate_prober::Trust;
+use quorate_state::{Authorization, Command, Rejection, State, Verbs};
+use tokio::time::timeout;
 
-use crate::{Admission, CallerKey, Error, FairQueue, Limits, Trust, consensus_api::ConsensusApi, deadline::Deadline};
+use crate::{Admission, CallerKey, Error, FairQueue, Limits, deadline::Deadline};
 
-use budget::Budget;
-pub(crate) use budget::Reservation;
-pub(crate) use cost::Cost;
-pub(crate) use fan_out::{admit_again, lower_fan_out};
+/// The network and the disk take as long for these bytes as for an ordinary write.
+const BYTES_PER_WRITE: usize = 1_024;
 
-/// Limits the number and the cost of the writes in flight.
+/// Limits the cost of the writes in flight.
 #[derive(Debug, Clone)]
 pub(crate) struct Gate {
     limits: Limits,
-    writes_of_callers: Arc<FairQueue>,
-    /// The backlog of a team may wait for a small window, and must leave permits for other teams meanwhile.
-    writes_of_teams: Arc<FairQueue>,
-    budget: Arc<Budget>,
+    queue: Arc<FairQueue>,
 }
 
-/// Permission for a write to have a log entry in flight, until it is dropped.
-#[derive(Debug)]
-#[must_use = "dropping the permit ends the admission of the write"]
-pub(crate) struct Permit {
-    _admissions: [Admission; 2],
+/// The cost of a command, and the caller that is charged for it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Cost {
+    caller: CallerKey,
+    /// In ordinary writes.
+    writes: usize,
 }
 
 // === impl Gate ===
 
 impl Gate {
-    pub(crate) fn new(limits: Limits, has_late_voter: watch::Receiver<bool>) -> Self {
+    pub(crate) fn new(limits: Limits) -> Self {
+        let queue = FairQueue::new(limits.writes_in_flight_max, limits.caller_writes_busy_max);
         Self {
             limits,
-            writes_of_callers: Arc::new(FairQueue::new(usize::MAX, limits.caller_writes_busy_max)),
-            writes_of_teams: Arc::new(FairQueue::with_reserve_above(limits.writes_in_flight_max)),
-            budget: Arc::new(Budget::new(has_late_voter)),
+            queue: Arc::new(queue),
         }
     }
 
-    /// Admits a write that consists of one command. A heavy command needs no
-    /// permit: few are in flight, and a backlog would keep the permits from light commands.
-    pub(crate) async fn admit(
-        &self,
-        cost: &Cost,
-        deadline: &Deadline,
-    ) -> Result<(Option<Permit>, Arc<Reservation>), Error> {
-        let permit = if self.budget.is_light(cost) {
-            Some(self.enter(cost, deadline).await?)
-        } else {
-            None
-        };
-        Ok((permit, self.reserve(cost, deadline).await?))
-    }
-
-    /// Waits until a command may be proposed. Reports no overload, so it suits a write that has begun to take effect.
-    pub(crate) async fn reserve(&self, cost: &Cost, deadline: &Deadline) -> Result<Arc<Reservation>, Error> {
-        self.budget.reserve_within(cost, deadline).await
-    }
-
-    /// Reopens the windows of all teams for each new leader. Commands that a hanging leader has received stay in flight
-    /// for some time, and must not keep the next commands of their team from the new leader.
-    pub(crate) async fn follow_leaders(self, consensus: impl ConsensusApi) {
-        loop {
-            match consensus.leader() {
-                Some(leader) => consensus.leader_changed(leader).await,
-                None => consensus.wait_leader().await,
-            }
-            self.budget.reopen_windows();
+    /// Admits a write that consists of one command. An ordinary write is refused after a short wait, so that its client
+    /// has time to use another member.
+    pub(crate) async fn admit(&self, cost: Cost, deadline: &Deadline) -> Result<Admission, Error> {
+        if cost.writes > 1 {
+            return self.reserve(cost, deadline).await;
         }
-    }
-
-    /// Counts a write. Waits for some time if the limit is reached.
-    async fn enter(&self, cost: &Cost, deadline: &Deadline) -> Result<Permit, Error> {
         let wait_max = self.limits.write_wait.min(deadline.left()?);
-        let (until, limits) = (Instant::now() + wait_max, &self.limits);
-        let of_caller = timeout_at(until, self.writes_of_callers.enter(cost.caller, 1)).await;
-        let of_caller =
-            of_caller.map_err(|_| self.overloaded(limits.caller_writes_busy_max, "writes of one caller"))?;
-        let of_team = timeout_at(until, self.writes_of_teams.enter(cost.team, 1)).await;
-        let of_team = of_team.map_err(|_| self.overloaded(limits.writes_in_flight_max, "writes"))?;
-        Ok(Permit {
-            _admissions: [of_caller, of_team],
+        let admitted = timeout(wait_max, self.queue.enter(cost.caller, cost.writes)).await;
+        admitted.map_err(|_| Error::Overloaded {
+            what: "writes in progress for this caller".to_owned(),
+            retry_after: self.limits.overload_retry_after,
         })
+    }
+
+    /// Waits for the turn of a command. Reports no overload, so it suits a write that has begun to take effect.
+    pub(crate) async fn reserve(&self, cost: Cost, deadline: &Deadline) -> Result<Admission, Error> {
+        let admission = deadline.wait_for(self.queue.enter(cost.caller, cost.writes)).await?;
+        // A backlog gets room when its earlier commands time out. The route would report that it has found no leader.
+        deadline.left()?;
+        Ok(admission)
     }
 
     /// The maximum length of a command, in bytes.
@@ -104,7 +69,7 @@ impl Gate {
         self.limits.command_len_max
     }
 
-    /// Encodes the command of a caller with the limit of its fan-out, and estimates its cost in `view`.
+    /// Encodes the command of a caller, and estimates its cost in `view`.
     pub(crate) fn prepare(
         &self,
         caller: CallerKey,
@@ -112,14 +77,14 @@ impl Gate {
         access: Authorization,
         view: &State,
     ) -> Result<(Bytes, Cost), Error> {
-        let fan_out = view.fan_out(command);
-        let fan_out_max = fan_out.map(fan_out::with_tolerance);
-        let bytes = self.encode(command, Authorization { fan_out_max, ..access })?;
-        let cost = Cost {
-            possible: fan_out.unwrap_or_default().possible_time(),
-            ..Cost::of(caller, command, bytes.len(), view)
+        let bytes = self.encode(command, access)?;
+        let writes = if command.verbs().is_some_and(Verbs::returns_values) {
+            // Two at a time: each outcome may have 2 MiB, and those of all forwarded commands have to fit into a message.
+            self.limits.writes_in_flight_max * 2 / 5
+        } else {
+            view.cost(command).max(bytes.len() / BYTES_PER_WRITE)
         };
-        Ok((bytes, cost))
+        Ok((bytes, Cost { caller, writes }))
     }
 
     /// Encodes `command`, with its authorization. Returns an error if it does not fit in a log entry.
@@ -139,13 +104,6 @@ impl Gate {
             return Err(Error::TooLarge { len, max });
         }
         Ok(bytes)
-    }
-
-    fn overloaded(&self, max: usize, what: &str) -> Error {
-        Error::Overloaded {
-            what: format!("{max} {what}"),
-            retry_after: self.limits.overload_retry_after,
-        }
     }
 }
 

@@ -133,6 +133,7 @@ fn concerns_request(error: &Error) -> bool {
         | Error::MembershipBusy { .. }
         | Error::UnconfirmedToken
         | Error::AccessIsOpen { .. }
+        | Error::NoToken
         | Error::Unauthenticated { .. }
         | Error::AccessChangeRefused { .. }
         | Error::AuditUnavailable

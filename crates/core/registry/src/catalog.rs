@@ -3,14 +3,13 @@
 pub(crate) mod address_index;
 pub(crate) mod available;
 mod explain;
+pub(crate) mod feed;
 pub(crate) mod follower;
 pub(crate) mod hosts;
-pub(crate) mod indexed_services;
 mod known_origins;
 pub(crate) mod mirrors;
 pub(crate) mod names;
 mod operator;
-pub(crate) mod outdated_services;
 pub(crate) mod pick_state;
 mod queries;
 pub(crate) mod readable;

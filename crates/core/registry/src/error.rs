@@ -70,7 +70,7 @@ pub enum Error {
         silence: String,
     },
     /// No quorum confirmed the leader before the deadline.
-    #[error("no quorum confirmed the leader in time ({problem}): retry, or use a stale read")]
+    #[error("no quorum confirmed the leader in time ({problem}): retry, or use another member")]
     NoQuorum {
         /// The error of the last attempt.
         problem: String,
@@ -109,7 +109,7 @@ pub enum Error {
         reached: Revision,
     },
     /// The deadline passed before anything was done.
-    #[error("the deadline passed before anything was done: retry with a longer timeout")]
+    #[error("the deadline passed before anything was done: retry, or use another member")]
     DeadlineExceeded,
     /// The leader does not support the command, because it runs an older version.
     #[error("the leader does not support the request, nothing was done: {problem}; upgrade all members")]
@@ -152,6 +152,9 @@ pub enum Error {
         /// The level in use.
         level: FeatureLevel,
     },
+    /// The request needs a token, and has none.
+    #[error("the request has no token")]
+    NoToken,
     /// Access is enforced, and the caller has no valid token.
     #[error("{problem}")]
     Unauthenticated {

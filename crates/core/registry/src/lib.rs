@@ -56,12 +56,11 @@ pub use access::{
 pub use batch::{BatchOutcomes, Done};
 pub use catalog::{
     available::{AvailableInstances, ServiceState, ServiceVersion},
+    feed::{ChangedService, ServiceFeed},
     follower::CatalogFollower,
     hosts::{HostChanged, InstanceChanged},
-    indexed_services::{ChangedService, IndexedServices},
     mirrors::OriginStatus,
     names::InstancesVersion,
-    outdated_services::{NeededServices, OutdatedServices, Turn},
     readable::ReadableCatalog,
     search::{FoundInstances, NamespacePage},
     service_changes::ServiceChanges,
@@ -87,10 +86,10 @@ pub use membership::{
 };
 pub use propagation::{Cache, Laggard, LaggingSession, OrderlyStop, Propagation};
 pub use quorate_consensus::{
-    CallerQuery, DnsNameRange, DnsNames, DnsQueries, DnsQuery, DnsRequest, DnsResponse, Measurements, Member,
-    MemberInfo, MemberList, MemberOutcome, MemberRequest, MemberRole, Observation, Problem, ProblemKind, Role,
+    Measurements, Member, MemberInfo, MemberList, MemberOutcome, MemberRequest, MemberRole, Problem, ProblemKind, Role,
     SelfTest, SilentMember, TargetRole,
 };
+pub use quorate_peers::{CallerQuery, DnsQueries, DnsQuery, Observation};
 pub use quorate_state::Sender;
 pub use quorate_tls::TlsMode;
 pub use quorate_watch::{

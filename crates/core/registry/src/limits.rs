@@ -7,11 +7,10 @@ use quorate_model::limits;
 /// Limits on concurrent operations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// Light writes of one entry that a team has in progress: as many as raft's queue holds. Other teams have a reserve
-    /// above that. Other writes are limited only by their cost.
+    /// The cost of all writes in flight, in ordinary writes: as many as a fleet needs to start with slow disks.
     pub writes_in_flight_max: usize,
-    /// Writes in flight of one caller while others write as well. Every write waits for all earlier log entries, and
-    /// 128 of them use most of the capacity of a cluster.
+    /// The same for one caller while others write as well. Every write waits for all earlier log entries, and 128 of
+    /// them use most of the capacity of a cluster.
     pub caller_writes_busy_max: usize,
     /// The time for which a write waits for its admission: longer than a full load of writes takes. Clients that are
     /// rejected earlier only retry, which causes more work.
@@ -38,7 +37,7 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self {
-            writes_in_flight_max: 8_192,
+            writes_in_flight_max: 4_096,
             caller_writes_busy_max: 128,
             write_wait: Duration::from_secs(2),
             overload_retry_after: Duration::from_millis(100),

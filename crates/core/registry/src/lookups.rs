@@ -19,8 +19,8 @@ use std::{
 };
 
 use parking_lot::{Mutex, MutexGuard};
-use quorate_consensus::Observation;
 use quorate_model::{Clock, Owner, ServiceKey, TokenId, VersionRequirement, WatchScope};
+use quorate_peers::Observation;
 
 use crate::CallerKey;
 

@@ -22,8 +22,10 @@ mod tests;
 
 use std::time::Duration;
 
-use quorate_consensus::{Consensus, PropagationQuery, PropagationStatus};
+use quorate_consensus::Consensus;
 use quorate_model::{MemberId, Revision, SessionId};
+use quorate_peers::PeerClient;
+use quorate_peers::{PropagationQuery, PropagationStatus};
 use quorate_watch::{AckStatus, Hub, WrittenScope};
 use tokio::sync::watch;
 
@@ -61,7 +63,7 @@ pub(crate) trait PropagationPeers: Clone + Send + Sync + 'static {
     /// All members, including this one, each with whether any member hears it.
     fn members(&self) -> Vec<(MemberId, bool)>;
 
-    /// See [`Consensus::await_propagation`].
+    /// See [`PeerClient::await_propagation`].
     fn query(
         &self,
         member: MemberId,
@@ -137,6 +139,8 @@ impl PropagationPeers for Consensus {
         wait_max: Duration,
         time_left: Duration,
     ) -> Result<PropagationStatus, String> {
-        self.await_propagation(member, query, wait_max, time_left).await
+        PeerClient::new(self)
+            .await_propagation(member, query, wait_max, time_left)
+            .await
     }
 }

@@ -3,8 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use quorate_consensus::{Connector, Consensus, ProbeHandler};
+use quorate_consensus::{Connector, Consensus};
 use quorate_model::{Clock, Counters, ErasedArc};
+use quorate_peers::ProbeHandler;
 use quorate_timeline::Store;
 use quorate_watch::Hub;
 use rand::rngs::StdRng;
@@ -182,7 +183,7 @@ impl Registry {
             renewals: new_limit(CallerLimit::Renewals, RENEWALS_MAX),
             watch_topics: TopicShares::new(new_limit(CallerLimit::WatchTopics, consensus.hub().topics_max())),
             limit_reports,
-            gate: start_gate(&consensus, limits, &tasks),
+            gate: Gate::new(limits),
             snapshot_permits: Arc::new(Semaphore::new(limits.snapshot_streams_max)),
             usage: parts.usage,
             admin_token: parts.admin_token,
@@ -247,13 +248,6 @@ impl Registry {
     pub fn clock(&self) -> &Arc<dyn Clock> {
         &self.shared.clock
     }
-}
-
-fn start_gate(consensus: &Consensus, limits: Limits, tasks: &Tasks) -> Gate {
-    let gate = Gate::new(limits, consensus.watch_late_voters());
-    let following = gate.clone().follow_leaders(consensus.clone());
-    tasks.spawn("write-windows", TaskPolicy::Essential, following);
-    gate
 }
 
 fn start_propagation(

@@ -3,7 +3,6 @@
 //! `NotLeader` means that no log contains the command, so it is sent to the next leader until the deadline. A command
 //! that may be in a log is retried only if it is idempotent. After that, only the outcome of a retry can show whether
 //! the command took effect. An idempotent command does not wait for the response of a leader that was replaced.
-//! A command that the state machine rejects for its fan-out had no effect, and is admitted and sent again.
 
 mod proposer;
 
@@ -15,12 +14,7 @@ use quorate_model::{MemberId, Revision};
 use quorate_state::{FanOut, Limit, Outcome, Rejection};
 
 use crate::{
-    Error, Tasks,
-    admission::{Reservation, admit_again, lower_fan_out},
-    backoff::LEADER_RETRY,
-    consensus_api::ConsensusApi,
-    deadline::Deadline,
-    isolation::reachable_leader,
+    Error, Tasks, backoff::LEADER_RETRY, consensus_api::ConsensusApi, deadline::Deadline, isolation::reachable_leader,
 };
 use proposer::Proposer;
 
@@ -31,14 +25,6 @@ pub(crate) enum Retry {
     Idempotent,
     /// It cannot: it could take effect twice.
     NotIdempotent,
-}
-
-/// An encoded command on its way to the leader.
-#[derive(Debug, Clone)]
-pub(crate) struct Submission {
-    pub(crate) command: Bytes,
-    /// Lasts until the leader responds, even if the writer gives up. The commands of members need none.
-    reservation: Option<Arc<Reservation>>,
 }
 
 /// Sends commands to the leader.
@@ -62,32 +48,6 @@ enum AttemptError {
     Final(Error),
 }
 
-// === impl Submission ===
-
-impl Submission {
-    /// The command of a caller.
-    pub(crate) fn reserved(command: Bytes, reservation: Arc<Reservation>) -> Self {
-        let reservation = Some(reservation);
-        Self { command, reservation }
-    }
-
-    /// Replaces the limit and the reservation of a command that was rejected for its fan-out.
-    async fn admit_again(self, actual: FanOut, deadline: &Deadline) -> Result<Self, Error> {
-        let reservation = self.reservation.ok_or(Rejection::FanOutExceeded { actual })?;
-        let (command, reservation) = admit_again((&self.command, reservation), actual, deadline).await?;
-        Ok(Self::reserved(command, reservation))
-    }
-}
-
-impl From<Bytes> for Submission {
-    fn from(command: Bytes) -> Self {
-        Self {
-            command,
-            reservation: None,
-        }
-    }
-}
-
 // === impl Route ===
 
 impl<Q: ConsensusApi> Route<Q> {
@@ -106,33 +66,14 @@ impl<Q: ConsensusApi> Route<Q> {
     }
 
     /// Proposes a command on the leader. Another member forwards it at most once.
-    pub(crate) async fn propose(
-        &self,
-        mut submission: Submission,
-        retry: Retry,
-        deadline: &Deadline,
-    ) -> Result<Applied, Error> {
+    pub(crate) async fn propose(&self, command: Bytes, retry: Retry, deadline: &Deadline) -> Result<Applied, Error> {
         let mut backoff = LEADER_RETRY;
         let mut hint = None;
         // The error of an attempt that may have appended the command.
         let mut unknown_outcome = None;
-        self.lower_fan_out(&mut submission, Revision::ZERO);
         loop {
-            let result = self.attempt(hint, submission.clone(), retry, deadline).await;
+            let result = self.attempt(hint, command.clone(), retry, deadline).await;
             match result {
-                Ok(Applied {
-                    outcome: Outcome::Rejected(Rejection::FanOutExceeded { actual }),
-                    revision,
-                    ..
-                }) => {
-                    // Rare, and its future is as large as that of a whole admission.
-                    match Box::pin(submission.admit_again(actual, deadline)).await {
-                        Ok(admitted) => submission = admitted,
-                        Err(error) => return Err(unknown_outcome.map_or(error, outcome_unknown)),
-                    }
-                    self.lower_fan_out(&mut submission, revision);
-                    continue;
-                }
                 Ok(applied) => match unknown_outcome {
                     Some(problem) if !is_conclusive(&applied.outcome) => return Err(outcome_unknown(problem)),
                     Some(_) | None => return Ok(applied),
@@ -142,9 +83,6 @@ impl<Q: ConsensusApi> Route<Q> {
                     (hint, unknown_outcome) = (None, Some(problem));
                 }
                 Err(AttemptError::Final(error)) => {
-                    if let (Error::NoLeader, Some(reservation)) = (&error, &submission.reservation) {
-                        reservation.record_refusal();
-                    }
                     return Err(unknown_outcome.map_or(error, outcome_unknown));
                 }
             }
@@ -152,22 +90,11 @@ impl<Q: ConsensusApi> Route<Q> {
         }
     }
 
-    /// Counts the fan-out of a command again after its admission, unless the view is older than `rejected_at`.
-    fn lower_fan_out(&self, submission: &mut Submission, rejected_at: Revision) {
-        let reservation = submission.reservation.as_mut().filter(|it| it.has_fan_out());
-        if let Some(reservation) = reservation.and_then(Arc::get_mut)
-            && let view = self.consensus.view()
-            && view.revision() >= rejected_at
-        {
-            lower_fan_out(&mut submission.command, reservation, &view);
-        }
-    }
-
     /// Sends the command once.
     async fn attempt(
         &self,
         hint: Option<MemberId>,
-        submission: Submission,
+        command: Bytes,
         retry: Retry,
         deadline: &Deadline,
     ) -> Result<Applied, AttemptError> {
@@ -180,11 +107,11 @@ impl<Q: ConsensusApi> Route<Q> {
             }
         };
         let proposed = if let Some(proposer) = &self.proposer {
-            proposer.propose(leader, submission, time_left, replaced).await
+            proposer.propose(leader, command, time_left, replaced).await
         } else {
             tokio::select! {
                 biased;
-                proposed = self.consensus.propose(leader, submission.command, time_left) => proposed,
+                proposed = self.consensus.propose(leader, command, time_left) => proposed,
                 () = replaced => Err(proposer::replaced_error(leader)),
             }
         };

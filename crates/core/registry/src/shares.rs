@@ -120,11 +120,6 @@ impl Shares {
         self.reports.record(self.limit, caller);
     }
 
-    /// The part of the limit that `caller` uses.
-    pub fn used_by(&self, caller: CallerKey) -> usize {
-        self.usage().by_caller.get(&caller).copied().unwrap_or_default()
-    }
-
     /// The part of the limit that no caller uses.
     pub fn free(&self) -> usize {
         self.max.saturating_sub(self.usage().total)
@@ -159,22 +154,7 @@ impl Usage {
 
 // === impl Share ===
 
-impl Share {
-    /// The caller towards which this part counts.
-    pub fn caller(&self) -> CallerKey {
-        self.caller
-    }
-
-    /// Counts this part towards `caller` from now on, even beyond the share of that caller.
-    pub fn transfer(&mut self, caller: CallerKey) {
-        if self.amount > 0 {
-            let mut usage = self.shares.usage();
-            usage.subtract(self.caller, self.amount);
-            usage.add(caller, self.amount);
-        }
-        self.caller = caller;
-    }
-}
+impl Share {}
 
 impl Drop for Share {
     fn drop(&mut self) {

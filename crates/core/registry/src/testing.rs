@@ -75,13 +75,7 @@ pub(crate) fn applied(revision: u64) -> Applied {
     Applied {
         revision: Revision::new(revision),
         outcome: Outcome::Bootstrapped,
-        apply_time: Duration::ZERO,
     }
-}
-
-/// A gate of a cluster in which no voter applies late.
-pub(crate) fn new_gate(limits: crate::Limits) -> crate::admission::Gate {
-    crate::admission::Gate::new(limits, watch::channel(false).1)
 }
 
 /// A deadline on the clock of tokio.

@@ -324,7 +324,7 @@ impl WatchStream {
         for (id, watched) in self.session.targets() {
             match self.access.check(&watched) {
                 Ok(()) => {}
-                Err(error @ Error::Unauthenticated { .. }) => return Err(error),
+                Err(error @ (Error::NoToken | Error::Unauthenticated { .. })) => return Err(error),
                 Err(error) => {
                     // Updates that were pulled before must not be sent.
                     self.batches.retain(|(other, _)| *other != id);

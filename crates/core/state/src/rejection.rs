@@ -17,7 +17,7 @@ pub enum Rejection {
         reason: String,
     },
     /// The id belongs to another owner.
-    #[error("the instance id belongs to {}: choose another id or take it over", describe(owner.as_ref()))]
+    #[error("the instance id belongs to {}: choose another id, or have an operator remove that instance", describe(owner.as_ref()))]
     AlreadyExists {
         /// The other owner, if it has a name.
         owner: Option<Owner>,
@@ -102,7 +102,7 @@ pub enum Rejection {
     Keys(#[from] KeyRejection),
     /// The change would leave too few available instances.
     #[error(
-        "too few available instances would remain, nothing was done; wait for more instances, or force the change: {}",
+        "too few available instances would remain, nothing was done; wait for more instances, or have an operator force it: {}",
         list(services, *more)
     )]
     BelowMinimum {

@@ -1,7 +1,7 @@
 //! The replicated state, and how log entries change it.
 
-mod apply_time;
 mod claims;
+mod cost;
 mod creators;
 mod failed_probes;
 mod fan_out;

@@ -49,6 +49,23 @@ pub struct ChangeBatch {
     pub unlisted: Vec<Resync>,
 }
 
+// === impl CatalogChange ===
+
+impl CatalogChange {
+    /// The changes that are available.
+    pub fn batches(&self) -> &[ChangeBatch] {
+        match self {
+            Self::Batches(batches) => batches,
+            Self::Replaced => &[],
+        }
+    }
+
+    /// Whether all changes are listed.
+    pub fn is_complete(&self) -> bool {
+        matches!(self, Self::Batches(batches) if batches.iter().all(|it| it.unlisted.is_empty()))
+    }
+}
+
 // === impl ChangeBatch ===
 
 impl ChangeBatch {

@@ -485,9 +485,8 @@ impl Registrar {
             self.records.remove(key);
         } else if is_refusal(&error) {
             let mut message = error.to_string();
-            // The cluster advises a deregistration, which would end a drain.
-            if let Some(owner) = self.undecided_owners().find(|it| message.contains(it.as_str())) {
-                message = format!("the id belongs to {owner}, and is taken over when that agent misses a renewal");
+            if error.reason() == Some(Reason::AlreadyExists) && self.undecided_owners().next().is_some() {
+                message.push_str("; an id of an earlier agent is taken over when that agent misses a renewal");
             }
             self.refuse(key, error.reason(), message);
         } else {

@@ -8,9 +8,6 @@ use quorate_model::{MemberAddress, NamespaceName, Origin, OriginName};
 /// Each namespace needs subscriptions at the source, and a client has at most 1,000.
 pub const NAMESPACES_MAX: usize = 64;
 
-/// The advice of a member for a request without a token. The variable does not apply to the remote side.
-const TOKEN_ADVICE: &str = ": send one as `authorization: Bearer …`, or set QUORATE_TOKEN_FILE";
-
 /// The settings that concern both sides.
 #[derive(Debug, Clone)]
 pub struct Options {
@@ -104,29 +101,25 @@ impl Side {
     }
 
     pub(crate) fn denied(&self, problem: impl Display) -> Error {
-        let problem = problem.to_string().replace(TOKEN_ADVICE, "");
         self.failed(format_args!("{problem}; check the token of {}", self.token_flag))
     }
 
     pub(crate) fn unavailable(&self, problem: impl Display) -> Error {
         let Self { name, tls_flags, .. } = self;
-        let problem = problem.to_string();
-        let check = if problem.ends_with('?') { " Check" } else { "; check" };
-        let hint = if problem.contains("does not respond with HTTP/2") {
-            "; if it is Consul, give --from or --to its address as consul://HOST:PORT"
-        } else {
-            ""
-        };
-        let message = format!("{name}: {problem}{check} that it runs, its address, and {tls_flags}{hint}");
+        let message = format!("{name}: {problem} (check that it runs, its address, and {tls_flags})");
         Error::new(ErrorKind::Unavailable, message)
     }
 
     /// Converts the error of a request to Quorate.
     pub(crate) fn error(&self, error: &quorate_client::Error) -> Error {
         match error.reason() {
-            Some(Reason::Unauthenticated | Reason::PermissionDenied) => self.denied(error),
+            Some(Reason::Unauthenticated) => self.denied("the token is missing, unknown or expired (UNAUTHENTICATED)"),
+            Some(Reason::PermissionDenied) => self.denied(error),
             Some(Reason::TlsRequired) => self.failed(format_args!("the port requires TLS; check {}", self.tls_flags)),
             Some(Reason::OutcomeUnknown) => self.unavailable("a write got no response"),
+            None if error.is_retryable() => {
+                self.unavailable(format_args!("{error} (for Consul, write consul://HOST:PORT)"))
+            }
             _ if error.is_retryable() => self.unavailable(error),
             _ => self.failed(error),
         }

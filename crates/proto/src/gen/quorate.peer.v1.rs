@@ -233,9 +233,6 @@ pub struct HealthReport {
     /// Links on which only established connections work.
     #[prost(uint64, repeated, tag = "12")]
     pub established_only: ::prost::alloc::vec::Vec<u64>,
-    /// For how long its oldest committed entry has been waiting for its state machine.
-    #[prost(uint32, tag = "13")]
-    pub apply_wait_ms: u32,
     /// Free bytes on the disk of its data directory; absent if the data is in memory.
     #[prost(uint64, optional, tag = "14")]
     pub free_disk_bytes: ::core::option::Option<u64>,
@@ -445,9 +442,6 @@ pub mod proposed {
         /// The revision of the log entry.
         #[prost(uint64, tag = "2")]
         pub revision: u64,
-        /// The microseconds that the leader needed to apply the entry. 0 before version 0.4.0.
-        #[prost(uint32, tag = "3")]
-        pub apply_time_us: u32,
     }
     /// The result.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
@@ -5275,9 +5269,9 @@ pub mod timeline_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-/// See `Dns.Answer`.
+/// See `Dns.Forward`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AnswerDnsRequest {
+pub struct ForwardDnsRequest {
     /// The query in the format of RFC 1035.
     #[prost(bytes = "bytes", tag = "1")]
     pub message: ::prost::bytes::Bytes,
@@ -5302,54 +5296,13 @@ pub struct AnswerDnsRequest {
     /// The datacenter in the names of Consul.
     #[prost(string, tag = "8")]
     pub datacenter: ::prost::alloc::string::String,
-    /// The fingerprints of the responses that the sender has already.
-    #[prost(fixed64, repeated, tag = "9")]
-    pub known_fingerprints: ::prost::alloc::vec::Vec<u64>,
-    /// Whether the response may be longer than one packet.
-    #[prost(bool, tag = "10")]
-    pub accepts_long: bool,
 }
-/// See `Dns.Answer`.
+/// See `Dns.Forward`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AnswerDnsResponse {
-    /// The response in the format of RFC 1035. Empty if the response is known or too long.
+pub struct ForwardDnsResponse {
+    /// The response in the format of RFC 1035.
     #[prost(bytes = "bytes", tag = "1")]
     pub message: ::prost::bytes::Bytes,
-    /// The response contains all changes up to this revision.
-    #[prost(uint64, tag = "2")]
-    pub revision: u64,
-    /// A hash of the code and of all answers, in any order, including answers that the message has no room for.
-    #[prost(fixed64, tag = "3")]
-    pub fingerprint: u64,
-}
-/// See `Dns.ListNames`.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListDnsNamesRequest {
-    /// The sender has the names up to this revision.
-    #[prost(uint64, tag = "1")]
-    pub after_revision: u64,
-    /// As in `AnswerDnsRequest`.
-    #[prost(uint64, optional, tag = "2")]
-    pub token_id: ::core::option::Option<u64>,
-    /// As in `AnswerDnsRequest`.
-    #[prost(bool, tag = "3")]
-    pub is_administrator: bool,
-    /// Asks for the lowest hashes from this value on, in order: a page of a list that was too long.
-    #[prost(fixed32, optional, tag = "4")]
-    pub first_hash: ::core::option::Option<u32>,
-}
-/// See `Dns.ListNames`.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListDnsNamesResponse {
-    /// The hashes of the names. Without `first_hash`, the teams share the room equally.
-    #[prost(fixed32, repeated, tag = "1")]
-    pub hashes: ::prost::alloc::vec::Vec<u32>,
-    /// The revision of this member.
-    #[prost(uint64, tag = "2")]
-    pub revision: u64,
-    /// Whether there may be further names.
-    #[prost(bool, tag = "3")]
-    pub has_more: bool,
 }
 /// Generated client implementations.
 pub mod dns_client {
@@ -5363,7 +5316,7 @@ pub mod dns_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Answers the DNS queries of members that are behind. Since version 0.4.0.
+    /// Answers the DNS queries of members that are behind.
     #[derive(Debug, Clone)]
     pub struct DnsClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -5434,11 +5387,11 @@ pub mod dns_client {
             self
         }
         /// Answers a query from the state of this member, with the settings of the sender. Fails unless this member is ready.
-        pub async fn answer(
+        pub async fn forward(
             &mut self,
-            request: impl tonic::IntoRequest<super::AnswerDnsRequest>,
+            request: impl tonic::IntoRequest<super::ForwardDnsRequest>,
         ) -> std::result::Result<
-            tonic::Response<super::AnswerDnsResponse>,
+            tonic::Response<super::ForwardDnsResponse>,
             tonic::Status,
         > {
             self.inner
@@ -5451,36 +5404,11 @@ pub mod dns_client {
                 })?;
             let codec = crate::codec::MessageCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/quorate.peer.v1.Dns/Answer",
+                "/quorate.peer.v1.Dns/Forward",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("quorate.peer.v1.Dns", "Answer"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Lists the names that may be newer than a revision. Fails unless this member is ready.
-        pub async fn list_names(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ListDnsNamesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListDnsNamesResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::MessageCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/quorate.peer.v1.Dns/ListNames",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("quorate.peer.v1.Dns", "ListNames"));
+                .insert(GrpcMethod::new("quorate.peer.v1.Dns", "Forward"));
             self.inner.unary(req, path, codec).await
         }
     }
@@ -5500,23 +5428,15 @@ pub mod dns_server {
     #[async_trait]
     pub trait Dns: std::marker::Send + std::marker::Sync + 'static {
         /// Answers a query from the state of this member, with the settings of the sender. Fails unless this member is ready.
-        async fn answer(
+        async fn forward(
             &self,
-            request: tonic::Request<super::AnswerDnsRequest>,
+            request: tonic::Request<super::ForwardDnsRequest>,
         ) -> std::result::Result<
-            tonic::Response<super::AnswerDnsResponse>,
-            tonic::Status,
-        >;
-        /// Lists the names that may be newer than a revision. Fails unless this member is ready.
-        async fn list_names(
-            &self,
-            request: tonic::Request<super::ListDnsNamesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListDnsNamesResponse>,
+            tonic::Response<super::ForwardDnsResponse>,
             tonic::Status,
         >;
     }
-    /// Answers the DNS queries of members that are behind. Since version 0.4.0.
+    /// Answers the DNS queries of members that are behind.
     #[derive(Debug)]
     pub struct DnsServer<T> {
         inner: Arc<T>,
@@ -5593,23 +5513,23 @@ pub mod dns_server {
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
-                "/quorate.peer.v1.Dns/Answer" => {
+                "/quorate.peer.v1.Dns/Forward" => {
                     #[allow(non_camel_case_types)]
-                    struct AnswerSvc<T: Dns>(pub Arc<T>);
-                    impl<T: Dns> tonic::server::UnaryService<super::AnswerDnsRequest>
-                    for AnswerSvc<T> {
-                        type Response = super::AnswerDnsResponse;
+                    struct ForwardSvc<T: Dns>(pub Arc<T>);
+                    impl<T: Dns> tonic::server::UnaryService<super::ForwardDnsRequest>
+                    for ForwardSvc<T> {
+                        type Response = super::ForwardDnsResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::AnswerDnsRequest>,
+                            request: tonic::Request<super::ForwardDnsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Dns>::answer(&inner, request).await
+                                <T as Dns>::forward(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -5620,50 +5540,7 @@ pub mod dns_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = AnswerSvc(inner);
-                        let codec = crate::codec::MessageCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/quorate.peer.v1.Dns/ListNames" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListNamesSvc<T: Dns>(pub Arc<T>);
-                    impl<T: Dns> tonic::server::UnaryService<super::ListDnsNamesRequest>
-                    for ListNamesSvc<T> {
-                        type Response = super::ListDnsNamesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListDnsNamesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Dns>::list_names(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListNamesSvc(inner);
+                        let method = ForwardSvc(inner);
                         let codec = crate::codec::MessageCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -9,7 +9,7 @@ use http::request::Parts;
 use quorate_consul_mapping::attributes::SERVICES;
 use quorate_gateway::{ReadBody, accepts_gzip};
 use quorate_model::{Consistency, Incarnation, InstanceKey, Permission, ReadableServices, ServiceAction};
-use quorate_registry::{CallerRegistry, Header, NeededServices, ReadableCatalog, WithHeader};
+use quorate_registry::{CallerRegistry, Header, ReadableCatalog, WithHeader};
 use rand::{Rng as _, RngExt as _};
 use serde::Serialize;
 
@@ -33,17 +33,11 @@ const LOCALHOST: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6
 /// The error of Consul for a datacenter that it does not know.
 const UNKNOWN_DATACENTER: &str = "No path to datacenter";
 
-/// The services that a request looks up in the index. It does not wait for the comparison of other services.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Needs<'a> {
+/// Whether a request uses the index.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Needs {
     Nothing,
-    /// The services with this name in any letter case.
-    Service(&'a str),
-    /// The services that the client may change.
-    Changeable,
-    Readable,
-    /// All services, regardless of permissions.
-    All,
+    Index,
 }
 
 /// A request that the gateway has admitted.
@@ -137,31 +131,20 @@ impl Call {
     }
 
     /// Begins a read: waits for its barrier, and for the index.
-    pub(crate) async fn read(&self, mode: ReadMode, needs: Needs<'_>) -> Result<Read, Refusal> {
+    pub(crate) async fn read(&self, mode: ReadMode, needs: Needs) -> Result<Read, Refusal> {
         let reading = self.registry().read_catalog(mode.into(), self.admitted.next_step());
         let WithHeader { header, value } = reading.await?;
         let view = self.view_of(value);
-        self.wait_for_index(&view, needs).await;
+        if needs == Needs::Index {
+            self.wait_for_index(&view).await;
+        }
         let header = self.confirmed(header, mode);
         Ok(Read { view, header })
     }
 
-    /// Waits until the index has the needed services of a view.
-    pub(crate) async fn wait_for_index(&self, View(catalog, _): &View, needs: Needs<'_>) {
-        let among = match needs {
-            Needs::Nothing => return,
-            Needs::Service(_) | Needs::Readable => |catalog: &ReadableCatalog| catalog.readable().clone(),
-            Needs::Changeable => |catalog: &ReadableCatalog| catalog.registrable().clone(),
-            Needs::All => |_: &ReadableCatalog| ReadableServices::All,
-        };
-        let needed = || NeededServices {
-            among: among(catalog),
-            named: match needs {
-                Needs::Service(name) => Some(Vec::from_iter(service_key(name))),
-                Needs::Nothing | Needs::Changeable | Needs::Readable | Needs::All => None,
-            },
-        };
-        self.shared.index.catch_up(catalog, needed).await;
+    /// Waits until the index has all services of a view.
+    pub(crate) async fn wait_for_index(&self, View(catalog, _): &View) {
+        self.shared.index.catch_up(catalog).await;
     }
 
     /// The current state of this member.
@@ -179,7 +162,7 @@ impl Call {
 
     /// Begins a write, which has to see the earlier writes through all members.
     pub(crate) async fn view_for_write(&self) -> Result<View, Refusal> {
-        Ok(self.read(ReadMode::Consistent, Needs::Changeable).await?.view)
+        Ok(self.read(ReadMode::Consistent, Needs::Index).await?.view)
     }
 
     /// Refuses requests for other datacenters, namespaces and partitions. A read with an origin continues with

@@ -62,7 +62,7 @@ async fn perform(shared: &Shared, registry: &CallerRegistry, key: InstanceKey) -
         .authorize(Permission::Token, Consistency::Linearizable, TIMEOUT)
         .await?;
     let catalog = registry.catalog()?;
-    shared.index.catch_up_deadlines(&catalog, key.service_key()).await;
+    shared.index.catch_up(&catalog).await;
     let due = shared
         .index
         .entries()

@@ -6,10 +6,10 @@ mod changes;
 mod comparison;
 mod deadlines;
 mod instances;
-mod pause;
 mod table;
 mod topics;
 
+use std::mem;
 use std::{
     collections::{BTreeMap, BTreeSet},
     pin::pin,
@@ -29,11 +29,10 @@ use quorate_model::{
     Clock, InstanceKey, OriginName, ReadableServices, ResolvedInstance, Resync, Revision, ServiceKey, WatchScope,
 };
 use quorate_registry::{
-    CatalogChange, CatalogFollower, ChangeBatch, IndexedServices, NeededServices, OutdatedServices, Preparation,
-    ReadableCatalog, Registry, ServiceChanges,
+    CatalogChange, CatalogFollower, ChangeBatch, Preparation, ReadableCatalog, Registry, ServiceChanges, ServiceFeed,
 };
 use tokio::{
-    sync::{mpsc, oneshot},
+    sync::{mpsc, watch},
     time::sleep,
 };
 
@@ -52,8 +51,8 @@ pub(crate) use topics::Topic;
 /// outdates all cached lists, so it replaces only a longer backlog, such as that of a large node that fails repeatedly.
 const BACKLOG_MAX: usize = 16_384;
 
-/// The pause between two steps of a comparison, if requests wait for the lock. The lock is not fair.
-const CONTENDED_PAUSE: Duration = Duration::from_millis(1);
+/// The pause between two steps of a comparison.
+const COMPARISON_PAUSE: Duration = Duration::from_millis(1);
 
 /// The index of a member.
 #[derive(Debug)]
@@ -62,8 +61,8 @@ pub(crate) struct Index {
     clock: Arc<dyn Clock>,
     /// Never locked across an await.
     entries: Mutex<Entries>,
-    /// Whether a request has had to wait for the lock since the last step of a comparison.
-    is_contended: AtomicBool,
+    /// Whether no service is outdated.
+    is_current: watch::Sender<bool>,
 }
 
 /// The content of the index, regardless of permissions. Copies are only in `copies` and `origins`, so that neither
@@ -88,12 +87,7 @@ pub(crate) struct Entries {
     pub(crate) changes: Changes,
     pub(crate) deadlines: Deadlines,
     instances: Instances,
-    indexed: IndexedServices,
-    /// The services whose rows may be outdated.
-    outdated: OutdatedServices<(), ()>,
-    /// The services in which an override or a guard may have changed effective states. No request waits for them: of
-    /// those states, the index uses only the liveness, for deadlines.
-    outdated_states: OutdatedServices<(), ()>,
+    feed: ServiceFeed,
     /// The entries contain all changes up to this revision, except for those of outdated services.
     pulled_at: Revision,
     /// The revision of the last comparison that was ahead of the pulled changes.
@@ -114,29 +108,18 @@ impl Index {
             follower: registry.follow([SERVICES.clone(), NODES.clone()]),
             clock: Arc::clone(registry.clock()),
             entries: Mutex::default(),
-            is_contended: AtomicBool::new(false),
+            is_current: watch::Sender::new(false),
         }
     }
 
     /// Applies changes as they arrive. Never returns.
     pub(crate) async fn follow(&self) {
         loop {
-            let started = self.clock.now();
-            if !self.compare_outdated() {
+            if self.compare_outdated() {
+                // A timer, because the lock is not fair, and renewals need the thread.
+                sleep(COMPARISON_PAUSE).await;
+            } else {
                 self.follower.wait().await;
-                continue;
-            }
-            let mut pause = pin!(pause::after_step(started, || self.clock.now()));
-            loop {
-                tokio::select! {
-                    biased;
-                    // Otherwise, the next request would pay for the change of another caller.
-                    () = self.follower.wait() => drop(self.entries()),
-                    () = &mut pause => break,
-                }
-            }
-            if self.is_contended.swap(false, Ordering::Relaxed) {
-                sleep(CONTENDED_PAUSE).await;
             }
         }
     }
@@ -144,44 +127,26 @@ impl Index {
     /// Catches up before the member becomes ready: a TTL can expire while its report waits for the row of its check.
     pub(crate) async fn prepare(&self, mut preparations: mpsc::Receiver<Preparation>) {
         while let Some(_preparation) = preparations.recv().await {
-            let all = || NeededServices::all_of(ReadableServices::All);
-            self.catch_up(&self.follower.catalog(), all).await;
+            self.catch_up(&self.follower.catalog()).await;
         }
     }
 
     /// Applies the changes that have arrived, and one step of comparisons. Returns whether further steps are needed.
     fn compare_outdated(&self) -> bool {
         let mut entries = self.entries();
-        if !entries.is_idle() {
+        if entries.has_outdated_services() {
             entries.compare_outdated(&self.follower.catalog(), self.clock.now());
         }
-        !entries.is_idle()
+        self.publish(&entries);
+        entries.has_outdated_services()
     }
 
-    /// Waits until the index has the needed services as they are in a state of this member, or newer.
-    pub(crate) async fn catch_up(&self, state: &ReadableCatalog, needed: impl FnOnce() -> NeededServices) {
+    /// Waits until the index has all services as they are in a state of this member, or newer.
+    pub(crate) async fn catch_up(&self, state: &ReadableCatalog) {
         self.follower.wait_processed(state.revision()).await;
-        let compared = {
-            let mut entries = self.entries();
-            if !entries.has_outdated_rows() {
-                return;
-            }
-            let (sender, compared) = oneshot::channel();
-            entries.outdated.wait(needed(), sender, state);
-            compared
-        };
-        // The sender is dropped at once if no needed service is outdated.
-        let _has_waited = compared.await;
-    }
-
-    /// Makes the deadlines of a service as new as a state of this member.
-    pub(crate) async fn catch_up_deadlines(&self, state: &ReadableCatalog, key: ServiceKey) {
-        let needed = || NeededServices {
-            among: ReadableServices::All,
-            named: Some(vec![key.clone()]),
-        };
-        self.catch_up(state, needed).await;
-        (self.entries()).compare_states(&key, &self.follower.catalog(), self.clock.now());
+        if self.entries().has_outdated_services() {
+            let _sender_is_here = self.is_current.subscribe().wait_for(|it| *it).await.is_ok();
+        }
     }
 
     /// Waits until the topic has changed after a revision.
@@ -200,14 +165,18 @@ impl Index {
 
     /// Locks the entries, and applies the changes that have arrived.
     pub(crate) fn entries(&self) -> MutexGuard<'_, Entries> {
-        let mut entries = self.entries.try_lock().unwrap_or_else(|| {
-            self.is_contended.store(true, Ordering::Relaxed);
-            self.entries.lock()
-        });
+        let mut entries = self.entries.lock();
         let processed = self.follower.processed();
         entries.pulled_at = entries.pulled_at.max(processed);
-        entries.apply_pulled(self.follower.pull(), || self.follower.catalog(), self.clock.now());
+        entries.apply_pulled(&self.follower.pull(), || self.follower.catalog(), self.clock.now());
+        self.publish(&entries);
         entries
+    }
+
+    fn publish(&self, entries: &Entries) {
+        let is_current = !entries.has_outdated_services();
+        self.is_current
+            .send_if_modified(|it| mem::replace(it, is_current) != is_current);
     }
 }
 
@@ -216,60 +185,34 @@ impl Index {
 impl Entries {
     /// Whether a comparison is in progress.
     pub(crate) fn has_outdated_services(&self) -> bool {
-        self.has_outdated_rows() || !self.outdated_states.is_empty()
-    }
-
-    /// Whether requests may have to wait for a comparison.
-    pub(crate) fn has_outdated_rows(&self) -> bool {
-        !self.outdated.is_empty()
-    }
-
-    fn is_idle(&self) -> bool {
-        self.outdated.is_idle() && self.outdated_states.is_idle()
+        !self.feed.outdated().is_empty()
     }
 
     /// `state` has to contain all of `pulled`.
-    fn apply_pulled(&mut self, pulled: CatalogChange, state: impl FnOnce() -> ReadableCatalog, now: Duration) {
-        let (is_replaced, batches) = match pulled {
-            CatalogChange::Replaced => (true, Vec::new()),
-            CatalogChange::Batches(batches) => (false, batches),
-        };
-        let mut is_wide = is_replaced;
-        let services = batches.iter().flat_map(ServiceChanges::of);
+    fn apply_pulled(&mut self, pulled: &CatalogChange, state: impl Fn() -> ReadableCatalog, now: Duration) {
+        let services = pulled.batches().iter().flat_map(ServiceChanges::of);
         let is_backlog = services.flat_map(|it| it.single()).nth(BACKLOG_MAX).is_some();
-        let mut unlisted = Vec::new();
-        for batch in batches {
+        for batch in pulled.batches() {
             self.pulled_at = self.pulled_at.max(batch.revision);
             if is_backlog {
-                unlisted.extend(ServiceChanges::of(&batch).map(|it| it.service().clone()));
-                for after in batch.items.iter().filter_map(|item| item.instance()?.after.as_ref()) {
-                    self.deadlines.note_recoveries(after);
-                }
+                self.skip_batch(batch);
             } else {
-                self.apply_batch(&batch, now);
-            }
-            for scope in batch.unlisted {
-                match scope {
-                    Resync::Scope(WatchScope::Service(key)) => unlisted.push(key),
-                    Resync::Scope(_) | Resync::All => is_wide = true,
-                }
+                self.apply_batch(batch, now);
             }
         }
-        if !is_wide && unlisted.is_empty() {
-            return;
+        self.feed.add_unlisted(pulled, &[&SERVICES, &NODES], &state);
+        if is_backlog || !pulled.is_complete() {
+            self.record_gap(&state(), now);
         }
-        let (state, mut with_other_states) = (state(), Vec::new());
-        if is_wide {
-            // A wide scope of an entry changes no registration.
-            let differing = if is_replaced {
-                &mut unlisted
-            } else {
-                &mut with_other_states
-            };
-            differing.extend(self.indexed.differences(&state, &SERVICES));
-            unlisted.extend(self.indexed.differences(&state, &NODES));
+    }
+
+    fn skip_batch(&mut self, batch: &ChangeBatch) {
+        for changes in ServiceChanges::of(batch) {
+            self.feed.add_outdated(changes.service().clone());
         }
-        self.record_gap(unlisted, is_wide.then_some(with_other_states), &state, now);
+        for after in batch.items.iter().filter_map(|item| item.instance()?.after.as_ref()) {
+            self.deadlines.note_recoveries(after);
+        }
     }
 
     /// Applies the changes of one entry.
@@ -283,7 +226,7 @@ impl Entries {
                     self.apply(change.before.as_ref(), change.after.as_ref(), batch.revision, now);
                 }
             }
-            self.indexed
+            self.feed
                 .record_change(changes.service(), self.instances.has_service(changes.service()));
         }
     }

@@ -58,7 +58,7 @@ pub(crate) async fn wait_unless_own(call: &Call, view: &View, node: &str, id: &s
     let mut own = keys_on(call, view, node, Some(id));
     own.retain(|key| view.may_change(key));
     if !view.instances(own.iter()).any(|it| Attributes::of(&it).is_some()) {
-        call.wait_for_index(view, Needs::Readable).await;
+        call.wait_for_index(view).await;
     }
 }
 
@@ -73,7 +73,7 @@ pub(crate) async fn has_services(call: &Call, view: &View, node: &str) -> bool {
     if is_used() {
         return true;
     }
-    call.wait_for_index(view, Needs::All).await;
+    call.wait_for_index(view).await;
     is_used()
 }
 
@@ -220,7 +220,7 @@ async fn nearest_to_change(
     }
     ensure_in_view(view, all.get(..1).unwrap_or_default())?;
     // The change of a service that the client may only read has to be refused.
-    call.wait_for_index(view, Needs::Readable).await;
+    call.wait_for_index(view).await;
     let mut others = on_own_node();
     if others.is_empty() {
         others = keys(call, view, table, id, None);

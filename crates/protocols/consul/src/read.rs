@@ -141,10 +141,10 @@ async fn query_nothing(call: &Arc<Call>, shape: &'static Json) -> Result<Respons
 /// Begins the read of a query, after a change of the topic or at the end of its time.
 async fn wait(call: &Arc<Call>, topic: &Topic, shape: &'static Json, options: ReadOptions) -> Result<Read, Refusal> {
     call.check_scope()?;
-    let needs = match topic.service_name() {
-        Some(name) => Needs::Service(name),
-        None if *topic == Topic::Constant => Needs::Nothing,
-        None => Needs::Readable,
+    let needs = if *topic == Topic::Constant {
+        Needs::Nothing
+    } else {
+        Needs::Index
     };
     let read = call.read(options.mode, needs).await?;
     call.check_origin(&read.view)?;
@@ -156,7 +156,9 @@ async fn wait(call: &Arc<Call>, topic: &Topic, shape: &'static Json, options: Re
         if let Some(newest) = Box::pin(read_with_quorum(call)).await.transpose()?
             && is_ahead(options.after, &newest)
         {
-            call.wait_for_index(&newest.view, needs).await;
+            if needs == Needs::Index {
+                call.wait_for_index(&newest.view).await;
+            }
             return Ok(newest);
         }
     }
@@ -249,7 +251,7 @@ async fn respond(call: &Call, render: impl FnOnce(&View) -> Result<Reply, Refusa
 /// Responds to a read without an index with a list, which a worker encodes.
 async fn respond_with_list(
     call: Arc<Call>,
-    needs: Needs<'_>,
+    needs: Needs,
     render: impl FnOnce(&Call, &View) -> Result<Reply, Refusal> + Send + 'static,
 ) -> Result<Response, Refusal> {
     call.check_scope()?;
@@ -260,12 +262,14 @@ async fn respond_with_list(
 
 /// Begins a read that includes the client's writes through other members. Without a quorum it uses the state of this
 /// member, because an agent of Consul responds then as well.
-async fn read_newest(call: &Call, needs: Needs<'_>) -> Result<Read, Refusal> {
+async fn read_newest(call: &Call, needs: Needs) -> Result<Read, Refusal> {
     let read = match read_with_quorum(call).await {
         Some(read) => read?,
         None => call.read(ReadMode::Stale, Needs::Nothing).await?,
     };
-    call.wait_for_index(&read.view, needs).await;
+    if needs == Needs::Index {
+        call.wait_for_index(&read.view).await;
+    }
     Ok(read)
 }
 

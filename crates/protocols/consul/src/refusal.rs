@@ -19,9 +19,6 @@ const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 /// The longest text in characters. Texts repeat parts of the request, and a client may never read them.
 const TEXT_LEN_MAX: usize = 2_048;
 
-/// The beginning of the text for a malformed body.
-const MALFORMED: &str = "Request decode failed";
-
 /// The response to a failed request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Refusal {
@@ -30,6 +27,8 @@ pub(crate) struct Refusal {
     /// For the metrics. The code cannot tell: Consul also reports invalid values with 500.
     reason: Reason,
     is_of_query: bool,
+    /// The problem of a malformed body.
+    malformed: Option<String>,
 }
 
 // === impl Refusal ===
@@ -49,6 +48,7 @@ impl Refusal {
             text: text.into(),
             reason,
             is_of_query: false,
+            malformed: None,
         }
     }
 
@@ -67,13 +67,16 @@ impl Refusal {
 
     /// The body is malformed.
     pub(crate) fn malformed(problem: impl Display) -> Self {
-        Self::bad_request(format!("{MALFORMED}: {problem}"))
+        Self {
+            malformed: Some(problem.to_string()),
+            ..Self::bad_request(format!("Request decode failed: {problem}"))
+        }
     }
 
     /// Uses other words for a malformed body.
     pub(crate) fn malformed_as(mut self, words: &str) -> Self {
-        if let Some(problem) = self.text.strip_prefix(MALFORMED) {
-            self.text = format!("{words}{problem}");
+        if let Some(problem) = &self.malformed {
+            self.text = format!("{words}: {problem}");
         }
         self
     }
@@ -135,7 +138,7 @@ impl Refusal {
 
 impl From<Error> for Refusal {
     fn from(error: Error) -> Self {
-        let (reason, message) = (error.reason(), error.foreign_message());
+        let (reason, message) = (error.reason(), error.to_string());
         // Clients recognize these words.
         let refusal = if matches!(reason, Reason::NoLeader | Reason::NoQuorum) {
             Self::internal("No cluster leader")

@@ -9,11 +9,7 @@ use hickory_proto::{
 };
 use quorate_model::Address;
 
-use super::{
-    QUERY_LEN_MAX,
-    encoded_answers::{retain_answers, rotate_answers, take_provenance},
-    records::Records,
-};
+use super::{QUERY_LEN_MAX, records::Records};
 
 /// The longest response over UDP to a client that states no length (RFC 1035).
 const UDP_LEN_MIN: u16 = 512;
@@ -49,6 +45,8 @@ pub(crate) enum Transport {
 /// A query with one question.
 #[derive(Debug)]
 pub(crate) struct Request<'a> {
+    /// The whole message.
+    pub(crate) bytes: &'a [u8],
     pub(crate) query: Query,
     /// The flag RD. Resolvers that follow delegations themselves do not set it.
     pub(crate) wants_recursion: bool,
@@ -91,11 +89,6 @@ pub(crate) struct Answer {
     pub(crate) authority: Vec<u8>,
 }
 
-/// Whether the header of a response counts any answer.
-pub(crate) fn has_answers(response: &[u8]) -> bool {
-    response.get(6..8).is_some_and(|count| count != [0, 0])
-}
-
 // === impl Request ===
 
 impl<'a> Request<'a> {
@@ -116,6 +109,7 @@ impl<'a> Request<'a> {
             _ if envelope.edns.is_some_and(|edns| edns.version > 0) => ResponseCode::BADVERS,
             Some(query) => {
                 return Ok(Self {
+                    bytes,
                     query,
                     wants_recursion: header.recursion_desired,
                     envelope,
@@ -133,43 +127,6 @@ impl<'a> Request<'a> {
         // The lengths of labels are below the codes of letters.
         key[..name_len].make_ascii_lowercase();
         key
-    }
-
-    /// The query without the parts in which equal queries differ: the id, the letter case, and options.
-    pub(crate) fn canonical(&self) -> Vec<u8> {
-        let Envelope { head, edns, .. } = self.envelope;
-        let mut bytes = vec![0, 0, head[2] & REPEATED, head[3] & CHECKING_DISABLED];
-        let counts = [1, 0, 0, u16::from(edns.is_some())];
-        bytes.extend(counts.map(u16::to_be_bytes).as_flattened());
-        bytes.extend(self.key());
-        if let Some(edns) = edns {
-            // Rounded down to a usual size, so that clients cannot turn one question into thousands.
-            let usual = [8_192, 4_096, 1_232]
-                .into_iter()
-                .find(|len| *len <= self.envelope.len_max());
-            edns.write(&mut bytes, usual.unwrap_or(512), 0);
-        }
-        bytes
-    }
-
-    /// Makes the response to [`Self::canonical`] a response to this query, and separates its encoded provenance.
-    /// None if the response is malformed.
-    pub(crate) fn adopt(&self, response: &[u8], draw: usize) -> Option<(Vec<u8>, Vec<u8>)> {
-        let head = self.envelope.head;
-        let records = response.get(head.len()..)?;
-        let mut adopted = [&head[..2], &response[2..HEADER_LEN], &head[HEADER_LEN..], records].concat();
-        rotate_answers(&mut adopted, head.len(), draw)?;
-        let provenance = take_provenance(&mut adopted, head.len())?;
-        Some((adopted, provenance))
-    }
-
-    /// A response to this query without the hosts and ports that `is_live` rejects. None if it is malformed.
-    pub(crate) fn retain_answers(
-        &self,
-        response: &[u8],
-        is_live: impl FnMut(&Address, u16) -> bool,
-    ) -> Option<Vec<u8>> {
-        retain_answers(response, self.envelope.head.len(), is_live)
     }
 
     pub(crate) fn transport(&self) -> Transport {
@@ -286,12 +243,6 @@ impl Edns {
 }
 
 // === impl Answer ===
-
-impl Answer {
-    pub(crate) fn fingerprint(&self) -> u64 {
-        u64::from(self.code.low()) ^ self.records.as_deref().map_or(0, Records::fingerprint)
-    }
-}
 
 impl From<ResponseCode> for Answer {
     fn from(code: ResponseCode) -> Self {

@@ -1,20 +1,17 @@
 //! Answers the queries that other members forward, with the settings of those members.
 
-use std::{
-    collections::VecDeque,
-    net::{Ipv4Addr, SocketAddr},
-    panic::AssertUnwindSafe,
-    sync::Arc,
-};
+use std::{collections::VecDeque, panic::AssertUnwindSafe, sync::Arc};
 
 use futures::{FutureExt as _, StreamExt as _, stream};
+use hickory_proto::op::ResponseCode;
 use quorate_gateway::{ClientConnection, Credentials, Gateway};
-use quorate_registry::{DnsNameRange, DnsNames, DnsQueries, DnsRequest, Sender, Tasks};
-use rand::{SeedableRng as _, rngs::StdRng};
-use tokio::sync::oneshot;
+use quorate_registry::{DnsQueries, DnsQuery};
+use rand::rngs::StdRng;
 
-use super::{
-    Hosts, Parts, Resolver, TimesToLive, forwarder::TIMEOUT, instance_filter, name_list, reader, resolver::SYNCHRONIZE,
+use crate::{
+    Hosts, QUERY, Settings, TimesToLive,
+    message::{Request, Transport},
+    resolver::{Resolver, TIMEOUT, failure},
     server::CONCURRENT_QUERIES,
 };
 
@@ -22,67 +19,56 @@ use super::{
 const RESOLVERS_MAX: usize = 4;
 
 /// Answers the queries of other members. Needs no DNS port.
-pub async fn serve_peers(mut queries: DnsQueries, gateway: Gateway, tasks: Tasks, hosts: Hosts, mut random: StdRng) {
-    let (mut resolvers, gateway) = (VecDeque::<Arc<Resolver>>::new(), &gateway);
-    let mut resolver_with = move |ttl: TimesToLive, datacenter: &str| {
-        if let Some(resolver) = resolvers.iter().find(|it| it.has_settings(ttl, datacenter)) {
+pub async fn serve_peers(mut queries: DnsQueries, gateway: Gateway, hosts: Hosts, mut random: StdRng) {
+    let mut resolvers = VecDeque::<Arc<Resolver>>::new();
+    let mut resolver_with = move |settings: Settings| {
+        if let Some(resolver) = resolvers.iter().find(|it| it.settings == settings) {
             return Arc::clone(resolver);
         }
-        let parts = Parts {
-            gateway: gateway.clone(),
-            tasks: tasks.clone(),
-            ttl,
-            datacenter: datacenter.to_owned(),
-            random: StdRng::from_rng(&mut random),
-        };
-        let mut resolver = Resolver::new(parts, hosts.clone());
-        resolver.serves_peers = true;
-        let resolver = Arc::new(resolver);
+        let resolver = Arc::new(Resolver::new(settings, hosts.clone(), &mut random));
         resolvers.push_front(Arc::clone(&resolver));
         resolvers.truncate(RESOLVERS_MAX);
         resolver
     };
+    let gateway = &gateway;
     let queries = stream::poll_fn(move |context| queries.poll_recv(context));
-    let mut salt = 0_u32;
-    let served = queries.for_each_concurrent(CONCURRENT_QUERIES, move |request| match request {
-        DnsRequest::Answer(query, reply) => {
-            let (positive, negative) = (query.ttl, query.negative_ttl);
-            let resolver = resolver_with(TimesToLive { positive, negative }, &query.datacenter);
-            respond(reply, async move { resolver.respond_to_peer(&query).await }).boxed()
-        }
-        DnsRequest::ListNames(range, sender, reply) => {
-            salt = salt.wrapping_add(1);
-            respond(reply, list_names(gateway, range, sender, salt)).boxed()
+    let served = queries.for_each_concurrent(CONCURRENT_QUERIES, move |(query, reply)| {
+        let resolver = resolver_with(settings_of(&query));
+        async move {
+            // All queries share one task, which a fault in one of them must not end.
+            let responding = AssertUnwindSafe(respond(gateway, &resolver, &query));
+            if let Ok(Some(response)) = responding.catch_unwind().await {
+                let _member_has_given_up = reply.send(response);
+            }
         }
     });
     served.await;
 }
 
-async fn respond<T>(reply: oneshot::Sender<T>, responding: impl Future<Output = Option<T>>) {
-    // All requests share one task, which a fault in one of them must not end.
-    if let Ok(Some(response)) = AssertUnwindSafe(responding).catch_unwind().await {
-        drop(reply.send(response));
+fn settings_of(query: &DnsQuery) -> Settings {
+    Settings {
+        ttl: TimesToLive {
+            positive: query.ttl,
+            negative: query.negative_ttl,
+        },
+        datacenter: query.datacenter.clone(),
     }
 }
 
-async fn list_names(gateway: &Gateway, range: DnsNameRange, sender: Option<Sender>, salt: u32) -> Option<DnsNames> {
-    // All members count as one caller each for lists, pages and filters, so that these wait for no other work.
-    let is_filter = instance_filter::is_request(range);
-    let caller = Ipv4Addr::new(0, 0, is_filter.into(), (is_filter || range.first_hash.is_some()).into());
-    let connection = ClientConnection::from(SocketAddr::from((caller, 0)));
-    let admitted = gateway
-        .admit(SYNCHRONIZE, Credentials::forwarded(&connection, sender), Some(TIMEOUT))
-        .await;
+/// None if this member cannot answer now.
+async fn respond(gateway: &Gateway, resolver: &Arc<Resolver>, query: &DnsQuery) -> Option<Vec<u8>> {
+    let transport = if query.is_tcp { Transport::Tcp } else { Transport::Udp };
+    let request = Request::parse(&query.message, transport).ok()?;
+    let connection = ClientConnection::from(query.client);
+    let credentials = Credentials::forwarded(&connection, query.sender);
+    // Also for a reverse query: the registry then refuses an invalid token.
+    let admitted = gateway.admit(QUERY, credentials, Some(TIMEOUT)).await;
     let call = admitted.ok().filter(|call| call.registry().is_ready())?;
-    let listing = async {
-        let (worker, catalog) = (call.worker().await?, call.registry().catalog()?);
-        if is_filter {
-            let members = reader::members(call.registry());
-            return worker
-                .run(move || instance_filter::respond(&catalog, &members, range, salt))
-                .await;
+    match call.run(resolver.respond(&call, &request)).await {
+        Ok(response) => Some(response),
+        Err(error) => {
+            let answer = failure(&error);
+            (answer.code != ResponseCode::ServFail).then(|| request.respond(&answer, 0))
         }
-        worker.run(move || name_list::list_for_peer(&catalog, range)).await
-    };
-    call.run(listing).await.ok()
+    }
 }

@@ -26,12 +26,8 @@ use quorate_model::{
 use quorate_registry::{CallerRegistry, InstancesVersion, ReadableCatalog, domain_name::Selection};
 
 use super::{
-    forwarder::Removals,
     hosts::{ADDRESSES_MAX, Hosts, NAMES_OF_SERVICE_MAX},
-    instance_filter::{InstanceFilter, ServiceDigests, is_live, may_contain},
     name::{self, Domain, Subject},
-    provenance::{Path, Provenance},
-    records::{Omitted, Records, asks_for},
 };
 
 /// The work that a query does itself, in instances: about a millisecond.
@@ -50,7 +46,7 @@ const QUERY_COST: usize = 500;
 const REGEXP_COST: usize = SHORT_BUDGET;
 
 /// How many host names in our domains may lead to each other.
-pub(crate) const DEPTH_MAX: usize = 4;
+const DEPTH_MAX: usize = 4;
 
 /// An endpoint of an available instance.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -88,23 +84,13 @@ pub(crate) struct Reader<'a> {
     budget: Option<usize>,
     /// The host names in our domains, each with the addresses and the other host names that it leads to.
     aliases: BTreeMap<String, Vec<Address>>,
-    /// For each target of these names, the path to that target.
-    alias_paths: BTreeMap<String, Vec<Path>>,
-    /// The service of the requested name.
-    service: Option<ServiceDigests>,
     /// Whether the answer depends on the instances of a service, and not only on its existence.
     pub(crate) needs_instances: bool,
-    /// Whether an endpoint is omitted if its host has only other ports left.
-    pub(crate) needs_ports: bool,
     /// The TTL in seconds that the requested prepared query sets.
     pub(crate) ttl: Option<u32>,
     /// The requested prepared query, if it is resolved already. It is used unless its definition has changed.
     pub(crate) resolved: Option<Arc<ResolvedQuery>>,
     pub(crate) sources: Sources,
-    /// [`Removals::generation`] before the read.
-    pub(crate) generation: u64,
-    filters: Vec<Arc<InstanceFilter>>,
-    omitted: Vec<Endpoint>,
 }
 
 /// The versions of everything that a reader has used.
@@ -180,7 +166,6 @@ impl<'a> Reader<'a> {
         registry: &'a CallerRegistry,
         catalog: &'a ReadableCatalog,
         datacenter: &'a str,
-        removals: &Removals,
         budget: usize,
     ) -> Self {
         let sources = Sources {
@@ -197,16 +182,10 @@ impl<'a> Reader<'a> {
             datacenter,
             budget: Some(budget),
             aliases: BTreeMap::new(),
-            alias_paths: BTreeMap::new(),
-            service: None,
             needs_instances: true,
-            needs_ports: false,
             ttl: None,
             resolved: None,
             sources,
-            generation: removals.generation(),
-            filters: removals.filters_after(catalog.revision(), catalog),
-            omitted: Vec::new(),
         }
     }
 
@@ -217,35 +196,7 @@ impl<'a> Reader<'a> {
 
     /// The endpoints of a name; none if it does not exist. Follows their host names in our domains.
     pub(crate) fn read(&mut self, domain: Domain, subject: &Subject) -> Option<Vec<Endpoint>> {
-        let (mut endpoints, service) = self.read_at(0, domain, subject)?;
-        self.service = service;
-        // Endpoints with the weight 0 must not take the place of omitted endpoints.
-        if self.omitted.iter().any(|it| it.weight > 0) && endpoints.iter().all(|it| it.weight == 0) {
-            endpoints.clear();
-        }
-        // Only the newest filter is sure to contain the instances that have returned.
-        if endpoints.is_empty()
-            && !self.omitted.is_empty()
-            && self.filters.windows(2).any(|it| it[0].checksum != it[1].checksum)
-        {
-            self.filters.truncate(1);
-            self.omitted.clear();
-            self.aliases.clear();
-            return self.read(domain, subject);
-        }
-        Some(endpoints)
-    }
-
-    /// The answers that the records of this kind lack.
-    pub(crate) fn omitted(&self, kind: RecordType, records: &Records) -> Omitted {
-        let answers = |it: &Endpoint| kind == RecordType::SRV || it.host.ip().is_none_or(|ip| asks_for(kind, ip));
-        if !self.omitted.iter().any(answers) {
-            Omitted::Nothing
-        } else if records.is_empty() {
-            Omitted::All
-        } else {
-            Omitted::Part
-        }
+        self.read_at(0, domain, subject)
     }
 
     /// The host names of these endpoints that have to be looked up.
@@ -273,57 +224,12 @@ impl<'a> Reader<'a> {
     }
 
     /// The hosts that a name in our domains leads to, or else the host itself.
-    pub(crate) fn targets<'b>(&'b self, host: &'b Address) -> &'b [Address] {
+    fn targets<'b>(&'b self, host: &'b Address) -> &'b [Address] {
         let targets = host.host().and_then(|name| self.aliases.get(name));
         targets.map_or(std::slice::from_ref(host), Vec::as_slice)
     }
 
-    /// None unless the requested name stands for a service.
-    pub(crate) fn provenance(&self, endpoints: &[Endpoint], hosts: &Hosts) -> Option<Provenance> {
-        let (service, named) = (
-            self.service?,
-            endpoints.iter().map(|it| &it.host).filter(|it| it.ip().is_none()),
-        );
-        // In the order of the hashes, because a deployment removes hosts in the order of their names.
-        let named: BTreeMap<_, _> = named.map(|host| (service.endpoint(host, 0), host)).collect();
-        let targets = named.into_values().flat_map(|host| self.paths(self.service, host));
-        let paths = targets.flat_map(|(target, path)| {
-            self.addresses(&target, hosts)
-                .into_iter()
-                .map(move |address| (address, path.clone()))
-        });
-        Some(Provenance::new(service, paths))
-    }
-
-    /// The targets of a host of `service`, each with its path.
-    fn paths(&self, service: Option<ServiceDigests>, host: &Address) -> Vec<(Address, Path)> {
-        let first = service.map(|it| it.endpoint(host, 0)[0]);
-        let mut rests = host
-            .host()
-            .and_then(|name| self.alias_paths.get(name))
-            .into_iter()
-            .flatten();
-        let mut path = || {
-            first
-                .iter()
-                .chain(rests.next().into_iter().flatten())
-                .take(2 * DEPTH_MAX)
-                .copied()
-                .collect()
-        };
-        self.targets(host)
-            .iter()
-            .map(|target| (target.clone(), path()))
-            .collect()
-    }
-
-    fn read_at(
-        &mut self,
-        depth: usize,
-        domain: Domain,
-        subject: &Subject,
-    ) -> Option<(Vec<Endpoint>, Option<ServiceDigests>)> {
-        let mut nodes = None;
+    fn read_at(&mut self, depth: usize, domain: Domain, subject: &Subject) -> Option<Vec<Endpoint>> {
         let endpoints = match subject {
             Subject::Service { selections, origin, .. } => {
                 (selections.iter()).find_map(|selection| self.service(domain, selection, origin.as_ref()))?
@@ -333,14 +239,6 @@ impl<'a> Reader<'a> {
             // Any client can give its service the name of a node as its address.
             Subject::Node(name) if depth > 0 => {
                 let address = self.node(name).0.filter(|_| self.may_read_nodes());
-                // Below the name of a node, the filter lacks the further nodes.
-                nodes = (address.is_some() && !self.sources.services.is_empty()).then(|| ServiceDigests::of_node(name));
-                if let Some((nodes, address)) = nodes.zip(address.as_ref())
-                    && !may_contain(&self.filters, &nodes.endpoint(address, 0))
-                {
-                    self.omitted.push(Endpoint::new(address, 0, 0));
-                    return None;
-                }
                 let host = address.or_else(|| name.parse::<IpAddr>().ok().map(Address::from));
                 host.iter().map(|host| Endpoint::new(host, 0, 0)).collect()
             }
@@ -357,21 +255,10 @@ impl<'a> Reader<'a> {
                 return None;
             }
         };
-        let found = self
-            .sources
-            .services
-            .last()
-            .filter(|_| matches!(subject, Subject::Service { .. } | Subject::Query { .. }));
-        let service = found.map(|(namespace, service, _)| {
-            ServiceDigests::of(&ServiceKey {
-                namespace: namespace.clone(),
-                service: service.clone(),
-            })
-        });
         for host in endpoints.iter().filter_map(|endpoint| endpoint.host.host()) {
             self.follow(depth, host);
         }
-        Some((endpoints, service.or(nodes)))
+        Some(endpoints)
     }
 
     /// Resolves a host name in our domains. The resolver of the member may not know them.
@@ -383,26 +270,14 @@ impl<'a> Reader<'a> {
         // A cycle ends at this entry.
         self.aliases.insert(host.to_owned(), Vec::new());
         if depth < DEPTH_MAX
-            && let Some((endpoints, service)) = self.read_at(depth + 1, domain, &subject)
+            && let Some(endpoints) = self.read_at(depth + 1, domain, &subject)
         {
-            let targets = used_hosts(&endpoints)
-                .into_iter()
-                .flat_map(|host| self.paths(service, host));
-            let (targets, paths): (Vec<_>, Vec<_>) = targets.take(ADDRESSES_MAX).unzip();
+            let targets = used_hosts(&endpoints).into_iter().flat_map(|host| self.targets(host));
+            let targets: Vec<Address> = targets.take(ADDRESSES_MAX).cloned().collect();
             if self.spend(targets.len()).is_some() {
                 self.aliases.insert(host.to_owned(), targets);
-                self.alias_paths.insert(host.to_owned(), paths);
             }
         }
-    }
-
-    /// Whether the majority has removed a selected endpoint.
-    fn omits(&mut self, instance: &ResolvedInstance, endpoint: &Endpoint) -> bool {
-        let port = if self.needs_ports { endpoint.port } else { 0 };
-        let digests = || ServiceDigests::of(&instance.key().service_key()).endpoint(&endpoint.host, port);
-        let is_removed = !self.filters.is_empty() && is_live(instance) && !may_contain(&self.filters, &digests());
-        self.omitted.extend(is_removed.then(|| endpoint.clone()));
-        is_removed
     }
 
     fn may_read_nodes(&self) -> bool {
@@ -503,7 +378,7 @@ impl<'a> Reader<'a> {
                     // Several protocols at one port do not multiply the weight of their instance.
                     let first = endpoints.len();
                     for endpoint in quorate_endpoints(&instance, selection) {
-                        if !endpoints[first..].contains(&endpoint) && !self.omits(&instance, &endpoint) {
+                        if !endpoints[first..].contains(&endpoint) {
                             endpoints.push(endpoint);
                         }
                     }
@@ -518,8 +393,6 @@ impl<'a> Reader<'a> {
     }
 
     /// The main endpoint of an available instance, by the tags and the node that the Consul API shows.
-    ///
-    /// The health of the instance includes that of its node only from feature level 4 on.
     fn consul_endpoint(&mut self, instance: &ResolvedInstance, selection: &Selection) -> Option<Endpoint> {
         let attributes = Attributes::of(instance);
         let is_selected = selection.tags.is_empty() || {
@@ -541,7 +414,6 @@ impl<'a> Reader<'a> {
         let node_address = node_address.filter(|_| attributes.is_some_and(|it| it.uses_node_address));
         let (address, port) = discovery::address_and_port(&instance.instance);
         Some(Endpoint::new(node_address.as_ref().unwrap_or(address), port, weight))
-            .filter(|it| !self.omits(instance, it))
     }
 
     fn member_endpoints(&mut self) -> Vec<Endpoint> {

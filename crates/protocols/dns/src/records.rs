@@ -17,7 +17,6 @@ use rand::{Rng, seq::SliceRandom as _};
 
 use super::{
     name::{self, Domain},
-    provenance::Provenance,
     reader::{Endpoint, used_hosts},
 };
 
@@ -25,11 +24,11 @@ use super::{
 const QUESTION: [u8; 2] = [0xc0, 12];
 
 /// The bits that mark a pointer, and the last place in a message that one can refer to.
-pub(crate) const POINTER: u16 = 0xc000;
-pub(crate) const POINTER_TARGET_MAX: u16 = 0x3fff;
+const POINTER: u16 = 0xc000;
+const POINTER_TARGET_MAX: u16 = 0x3fff;
 
 /// The length of the type, the class, the TTL and the length of the data.
-pub(crate) const FIELDS_LEN: usize = 10;
+const FIELDS_LEN: usize = 10;
 
 /// The memory of the records for a question, so that they fit into the cache: more than 40,000 SRV records. Further ones
 /// are left out, at random.
@@ -44,24 +43,9 @@ const PRIORITY: u16 = 1;
 /// How often secondary servers refresh, retry and expire their copy of the domain. There are none.
 const SECONDARY_TIMES: [u32; 3] = [3_600, 600, 86_400];
 
-/// The instances of the own state that records lack, because the majority has removed these instances.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum Omitted {
-    #[default]
-    Nothing,
-    Part,
-    All,
-}
-
 /// The answers to a question, with the addresses of the names in them.
 #[derive(Debug, Default)]
 pub(crate) struct Records {
-    /// The service that the name stands for.
-    pub(crate) service: Option<ServiceKey>,
-    pub(crate) provenance: Option<Provenance>,
-    pub(crate) omitted: Omitted,
-    /// False if the records follow from the name alone, or from the list of members.
-    pub(crate) is_from_catalog: bool,
     ttl: u32,
     bytes: Vec<u8>,
     /// The place of each answer in `bytes`, and the index of its target.
@@ -71,7 +55,6 @@ pub(crate) struct Records {
     target_addresses: usize,
     /// Whether the answers are CNAME records, of which a name has only one.
     are_aliases: bool,
-    fingerprint: OnceLock<u64>,
 }
 
 /// A name at the end of answers.
@@ -114,25 +97,6 @@ impl Records {
             self.add_address(*address);
         }
         !all.is_empty()
-    }
-
-    /// A hash of the service and of the complete records, which does not depend on their order.
-    pub(crate) fn fingerprint(&self) -> u64 {
-        hash_all(self.service.iter())
-            ^ *self.fingerprint.get_or_init(|| {
-                let answers = self.answers.iter().map(|(place, _)| &self.bytes[place.clone()]);
-                hash_all(answers) ^ hash_all(self.targets.iter().map(|target| &target.addresses))
-            })
-    }
-
-    /// Derives the fingerprint from the registered hosts, for which members may look up different addresses.
-    pub(crate) fn set_fingerprint(&mut self, hosts: impl Iterator<Item = impl Hash>) {
-        self.fingerprint = hash_all(hosts).into();
-    }
-
-    /// Whether the own state has answers, even if all are omitted.
-    pub(crate) fn has_own_answers(&self) -> bool {
-        !self.is_empty() || self.omitted == Omitted::All
     }
 
     pub(crate) fn add_address(&mut self, address: IpAddr) {
@@ -216,10 +180,7 @@ impl Records {
 
     /// The approximate memory in bytes.
     pub(crate) fn memory(&self) -> usize {
-        self.encoded_len()
-            + size_of_val(&*self.answers)
-            + size_of_val(&*self.targets)
-            + self.provenance.as_ref().map_or(0, Provenance::memory)
+        self.encoded_len() + size_of_val(&*self.answers) + size_of_val(&*self.targets)
     }
 
     /// The approximate length of all records in a response.
@@ -268,11 +229,6 @@ impl Records {
         }
         written
     }
-}
-
-fn hash_all(items: impl Iterator<Item = impl Hash>) -> u64 {
-    let hash = |item| BuildHasherDefault::<DefaultHasher>::new().hash_one(item);
-    items.map(hash).fold(0, u64::wrapping_add)
 }
 
 /// The data of the SOA record of a domain.

@@ -1,6 +1,5 @@
 //! Answers questions with the services of the registry.
 
-mod forwarding;
 mod lookups;
 
 use std::{
@@ -22,22 +21,21 @@ use quorate_gateway::{
 };
 use quorate_model::{Address, Consistency, NamespaceName, Permission, Revision, ServiceAction, ServiceKey};
 use quorate_registry::{CallerKey, CallerRegistry, ReadableCatalog, domain_name::Selection};
-use rand::{Rng as _, SeedableRng as _, rngs::SmallRng};
+use rand::{
+    Rng as _, SeedableRng as _,
+    rngs::{SmallRng, StdRng},
+};
 use tokio::{sync::OwnedMutexGuard, time::Instant};
 
 use self::lookups::{count_lookups, record_cached, services_of};
 use super::{
-    Parts, TimesToLive,
+    Settings,
     directory::{Directory, NodeName},
-    forwarder::{Forwarder, Room, Wait, Wanted},
     hosts::Hosts,
-    labels::{Labels, ReadKind},
     message::{Answer, Request},
     name::{self, Domain, Subject, reverse_address},
-    overload::{Admission, Contender, Overload},
-    read_queues::{ReadQueues, has_backlog},
     reader::{self, Endpoint, LONG_BUDGET, Reader, ResolvedQuery, SHORT_BUDGET, Sources},
-    records::{self, Omitted, Records},
+    records::{self, Records},
     templates::Templates,
 };
 
@@ -58,47 +56,25 @@ pub const REVERSE_QUERY: Operation = Operation {
     ..QUERY
 };
 
-/// The work for lists of names and filters of instances, at a member that is behind and at the voter that responds.
-pub(crate) const SYNCHRONIZE: Operation = Operation {
-    name: "Dns.Synchronize",
-    ..QUERY
-};
-
 /// The time for a query. Most clients ask the next server after one to five seconds.
-const TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The memory of cached records: enough for the SRV records of more than 100,000 instances.
 const CACHE_LEN_MAX: usize = 16 << 20;
 
-/// The memory for the labels of the services that have had a backlog of queries.
-const LABELS_LEN_MAX: usize = 4 << 20;
-
-/// How long records are cached whose versions are incomplete: of host names, of nodes, and without omitted instances.
+/// How long records are cached whose versions are incomplete: of host names, and of nodes.
 const UNVERSIONED_AGE_MAX: Duration = Duration::from_secs(1);
-
-/// The instances that a query without a filter reads without queueing: about a tenth of a millisecond.
-const UNQUEUED_INSTANCES_MAX: usize = 100;
 
 /// Answers questions.
 #[derive(Debug)]
 pub(crate) struct Resolver {
-    pub(crate) gateway: Gateway,
-    ttl: TimesToLive,
-    datacenter: String,
+    pub(crate) settings: Settings,
     random: Mutex<SmallRng>,
     /// The records of existing names, by [`Request::key`].
     cache: ResponseCache<Vec<u8>, Version, (Domain, Arc<Records>)>,
     hosts: Hosts,
     directory: Directory,
-    pub(crate) overload: Overload,
-    /// Whether records need their provenance.
-    pub(crate) serves_peers: bool,
-    /// By caller, services, and kind. Compilations of templates wait without services.
-    reads: ReadQueues<(CallerKey, Vec<ServiceKey>, ReadKind)>,
-    /// With the time from which they are read again.
-    labels: ResponseCache<Vec<ServiceKey>, Instant, Arc<Labels>>,
     templates: Templates,
-    pub(crate) forwarder: Arc<Forwarder>,
 }
 
 /// The conditions under which cached records are the answer.
@@ -109,8 +85,6 @@ struct Version {
     ttl: u32,
     permission: Permission,
     sources: Sources,
-    /// That of the filters of removed instances.
-    generation: u64,
     expires: Option<Instant>,
 }
 
@@ -133,80 +107,22 @@ type Found = Option<Arc<Records>>;
 // === impl Resolver ===
 
 impl Resolver {
-    pub(crate) fn new(mut parts: Parts, hosts: Hosts) -> Self {
+    pub(crate) fn new(settings: Settings, hosts: Hosts, random: &mut StdRng) -> Self {
         Self {
-            overload: Overload::new(&parts.gateway),
-            reads: ReadQueues::new(),
-            labels: ResponseCache::new(LABELS_LEN_MAX),
-            templates: Templates::new(),
-            forwarder: Arc::new(Forwarder::new(&parts)),
-            serves_peers: false,
-            gateway: parts.gateway,
-            ttl: parts.ttl,
-            datacenter: parts.datacenter,
-            random: Mutex::new(SmallRng::from_rng(&mut parts.random)),
+            settings,
+            random: Mutex::new(SmallRng::from_rng(random)),
             cache: ResponseCache::new(CACHE_LEN_MAX),
             hosts,
             directory: Directory::default(),
+            templates: Templates::new(),
         }
     }
 
-    pub(crate) fn has_settings(&self, ttl: TimesToLive, datacenter: &str) -> bool {
-        self.ttl == ttl && self.datacenter == datacenter
-    }
-
-    /// A random number for the order of answers.
-    fn draw(&self) -> usize {
-        self.random().next_u32() as usize
-    }
-
-    /// The response to a query of the client at `source`; none if the query is dropped.
-    pub(crate) async fn respond(
-        self: &Arc<Self>,
-        request: &Request<'_>,
-        source: SocketAddr,
-        admission: Admission,
-        tcp_wait: Option<Wait>,
-    ) -> Option<Vec<u8>> {
-        let (arrived_at, connection) = (Instant::now(), ClientConnection::from(source));
-        let operation = reverse_address(request.query.name()).map_or(QUERY, |_| REVERSE_QUERY);
-        let failed = |error: Error| request.respond(&code(&error).into(), 0);
-        let credentials = Credentials::of_connection(&connection);
-        let call = match self.gateway.admit(operation, credentials, Some(TIMEOUT)).await {
-            Ok(call) => call,
-            Err(error) => return Some(failed(error)),
-        };
-        let sort = |query: Contender| {
-            let mut wanted = Wanted::of(request.query.name(), &self.datacenter);
-            if query.pattern.is_exact {
-                wanted = wanted.with_selection(call.registry(), &self.templates);
-            }
-            let groups = self
-                .forwarder
-                .groups_of_name(&call, &wanted, |key| self.overload.team_of(call.registry(), key));
-            self.overload.admit(query, arrived_at, groups, |limit| {
-                self.forwarder.acquire(limit, call.registry(), groups)
-            })
-        };
-        let permits = match admission {
-            Admission::Granted(permits) => permits,
-            Admission::Unsorted(query) => sort(query)?,
-        };
-        let (queue, held_for) = (permits.queue, self.forwarder.hold(call.registry()).await);
-        if !held_for.is_zero() {
-            call.next_step();
-        }
-        let handler = async {
-            let _reserved = self
-                .overload
-                .begin_first_turn(call.caller(), arrived_at + held_for, permits);
-            if self.forwarder.is_needed(call.registry()) {
-                let wait = tcp_wait.map_or_else(|| Wait::begin(Room::Ample), |it| it.prolonged(held_for));
-                return Box::pin(self.newest_response(&call, request, source, wait)).await;
-            }
-            Ok(request.respond(&self.answer(&call, request).await?, self.draw()))
-        };
-        Some(call.run_in_queue(queue, handler).await.unwrap_or_else(failed))
+    /// The response to an admitted query.
+    pub(crate) async fn respond(self: &Arc<Self>, call: &Call, request: &Request<'_>) -> Result<Vec<u8>, Error> {
+        let answer = self.answer(call, request).await?;
+        let draw = self.random().next_u32() as usize;
+        Ok(request.respond(&answer, draw))
     }
 
     /// Answers from the state of this member.
@@ -227,7 +143,6 @@ impl Resolver {
     ) -> Option<(Domain, Arc<Records>)> {
         self.cache.get(key, |version| {
             let is_current = version.expires.is_none_or(|expires| Instant::now() < expires)
-                && version.generation == self.forwarder.removals.generation()
                 && registry.catalog_with(version.permission.clone()).is_ok_and(|catalog| {
                     let since = since.unwrap_or(catalog.revision());
                     version.sources.are_current(registry, &catalog, since)
@@ -250,7 +165,7 @@ impl Resolver {
         if let Some(address) = reverse_address(query.name()) {
             return self.reverse_answer(call, kind, address).await;
         }
-        let parsed = name::parse_labels(query.name(), &self.datacenter);
+        let parsed = name::parse_labels(query.name(), &self.settings.datacenter);
         let (domain, subject) = parsed.ok_or_else(|| Error::new(Reason::RouteNotFound, "the name is in no domain"))?;
         let question = Question {
             key: request.key(),
@@ -322,13 +237,6 @@ impl Resolver {
         let query = match (stored, stored.and_then(|stored| self.templates.get(stored))) {
             (_, Some(template)) => template.resolve(&name).ok(),
             (Some(stored), None) if queries::has_regexp(stored) => {
-                let _turn = self
-                    .reads
-                    .enter((call.caller(), Vec::new(), ReadKind::of_query(stored)))
-                    .await?;
-                if let Some((_, records)) = self.cached(call.registry(), &question.key, None) {
-                    return Ok(Some(records));
-                }
                 let worker = call.worker().await?;
                 let (this, stored, name) = (Arc::clone(self), stored.clone(), name.clone());
                 worker.run(move || this.templates.resolve(&stored, &name)).await?
@@ -381,33 +289,18 @@ impl Resolver {
     ) -> Result<Found, Error> {
         let registry = call.registry();
         (registry.authorize(permission.clone(), Consistency::Stale, call.time_left())).await?;
-        let mut catalog = registry.catalog_with(permission.clone())?;
+        let catalog = registry.catalog_with(permission.clone())?;
         question.services = services_of(&catalog, &permission);
-        count_lookups(registry, &question.services, self.ttl.positive);
-        let turn = self.wait_for_turn(call, &catalog, &question, &permission).await?;
-        if turn.is_some() {
-            if let Some((_, records)) = self.cached(registry, &question.key, Some(catalog.revision())) {
-                return Ok(Some(records));
-            }
-            catalog = registry.catalog_with(permission.clone())?;
-        }
-        let mut reader = Reader::new(
-            registry,
-            &catalog,
-            &self.datacenter,
-            &self.forwarder.removals,
-            SHORT_BUDGET,
-        );
+        count_lookups(registry, &question.services, self.settings.ttl.positive);
+        let mut reader = Reader::new(registry, &catalog, &self.settings.datacenter, SHORT_BUDGET);
         reader.resolved.clone_from(&question.resolved);
-        reader.needs_ports = question.kind == RecordType::SRV;
-        reader.needs_instances = reader.needs_ports || asks_for_hosts(question.kind);
+        reader.needs_instances = question.kind == RecordType::SRV || asks_for_hosts(question.kind);
         let endpoints = reader.read(question.domain, &question.subject);
         // A prepared query has its own TTL.
         if let Some(ttl) = reader.ttl {
             record_cached(registry, &question.services, ttl);
         }
         if reader.is_complete() {
-            drop(turn);
             let Some(endpoints) = endpoints else {
                 return Ok(None);
             };
@@ -426,65 +319,14 @@ impl Resolver {
             registry.clone(),
         );
         let work = move || {
-            let mut reader = Reader::new(
-                &registry,
-                &catalog,
-                &this.datacenter,
-                &this.forwarder.removals,
-                LONG_BUDGET,
-            );
+            let mut reader = Reader::new(&registry, &catalog, &this.settings.datacenter, LONG_BUDGET);
             reader.resolved.clone_from(&question.resolved);
-            reader.needs_ports = question.kind == RecordType::SRV;
             let endpoints = reader.read(question.domain, &question.subject)?;
             // A worker does not wait for the lookups.
             let names = this.start_lookups(&question, &reader, &endpoints);
             Some(this.store(question, permission, reader, &endpoints, &names))
         };
         worker.run(work).await
-    }
-
-    /// Waits for the earlier reads of the same kind, unless this one is cheap and cannot have an invented name.
-    async fn wait_for_turn(
-        self: &Arc<Self>,
-        call: &Call,
-        catalog: &ReadableCatalog,
-        question: &Question,
-        permission: &Permission,
-    ) -> Result<Option<OwnedMutexGuard<()>>, Error> {
-        let services = &question.services;
-        let instances: usize = services.iter().map(|key| catalog.instance_count(key)).sum();
-        let Some(first) = services.first().filter(|_| instances > 0) else {
-            return Ok(None);
-        };
-        let known = self.labels.get(services, |_| true).unwrap_or_default();
-        let kind = if let Subject::Query { name, .. } = &question.subject
-            && let Some(stored) = catalog.all_queries().find(name)
-        {
-            ReadKind::of_query(stored)
-        } else {
-            known.classify(&question.subject, first.service.as_str())
-        };
-        if kind == ReadKind::Unfiltered && instances <= UNQUEUED_INSTANCES_MAX {
-            return Ok(None);
-        }
-        let turn = self.reads.enter((call.caller(), services.clone(), kind)).await?;
-        let now = Instant::now();
-        if kind == ReadKind::UnknownLabels
-            && has_backlog(&turn)
-            && self.labels.get(services, |until| now < *until).is_none()
-        {
-            let worker = call.worker().await?;
-            let (this, services) = (Arc::clone(self), services.clone());
-            let current = call.registry().catalog_with(permission.clone())?;
-            // The worker stores the result, because this query may be about to time out.
-            let work = move || {
-                let labels = Arc::new(Labels::read(&current, &services));
-                let memory = labels.memory();
-                this.labels.insert(services, now + UNVERSIONED_AGE_MAX, labels, memory);
-            };
-            worker.run(work).await?;
-        }
-        Ok(Some(turn))
     }
 
     /// Looks up the host names whose addresses the answer needs, and returns them.
@@ -514,7 +356,7 @@ impl Resolver {
             services,
             ..
         } = question;
-        let ttl = reader.ttl.unwrap_or(self.ttl.positive);
+        let ttl = reader.ttl.unwrap_or(self.settings.ttl.positive);
         let (mut records, mut random) = (Records::new(ttl), SmallRng::from_rng(&mut *self.random()));
         let addresses_of = |host: &Address| reader.addresses(host, &self.hosts);
         let is_service = matches!(question.subject, Subject::Service { .. } | Subject::Query { .. });
@@ -523,19 +365,7 @@ impl Resolver {
         } else if asks_for_hosts(kind) && !records.add_addresses(kind, endpoints, addresses_of, &mut random) {
             records.add_aliases(endpoints);
         }
-        if !names.is_empty() {
-            records.set_fingerprint(
-                endpoints
-                    .iter()
-                    .map(|it| (&it.host, reader.targets(&it.host), it.port, it.weight)),
-            );
-        }
-        (records.service, records.is_from_catalog) = (services.first().cloned(), true);
-        records.omitted = reader.omitted(kind, &records);
-        if self.serves_peers {
-            records.provenance = reader.provenance(endpoints, &self.hosts);
-        }
-        let is_versioned = is_service && names.is_empty() && records.omitted == Omitted::Nothing;
+        let is_versioned = is_service && names.is_empty();
         let (records, sources) = (Arc::new(records), reader.sources);
         let memory = records.memory() + sources.memory() + 2 * key.len();
         let version = Version {
@@ -543,7 +373,6 @@ impl Resolver {
             ttl,
             permission,
             sources,
-            generation: reader.generation,
             expires: (!is_versioned).then(|| Instant::now() + UNVERSIONED_AGE_MAX),
         };
         self.cache.insert(key, version, (domain, Arc::clone(&records)), memory);
@@ -551,7 +380,7 @@ impl Resolver {
     }
 
     async fn domain_records(&self, call: &Call, question: &Question) -> Records {
-        let mut records = Records::new(self.ttl.positive);
+        let mut records = Records::new(self.settings.ttl.positive);
         if [RecordType::SOA, RecordType::ANY].contains(&question.kind) {
             records.add(RecordType::SOA, &self.start_of_authority(call, question.domain));
         }
@@ -574,7 +403,7 @@ impl Resolver {
     }
 
     fn address_records(&self, kind: RecordType, addresses: Vec<IpAddr>) -> Records {
-        let mut records = Records::new(self.ttl.positive);
+        let mut records = Records::new(self.settings.ttl.positive);
         let requested = addresses.into_iter();
         for address in requested.filter(|address| records::asks_for(kind, *address)) {
             records.add_address(address);
@@ -590,12 +419,18 @@ impl Resolver {
         // Resolvers that minimise queries ask for the type A before any other (RFC 9156). unbound follows an alias in
         // that response, and never asks for the SRV records.
         let may_be_probe = !request.wants_recursion && request.query.query_type() == RecordType::A;
-        let found = found.filter(|records| !(may_be_probe && records.are_aliases()) || records.omitted == Omitted::All);
+        let found = found.filter(|records| !(may_be_probe && records.are_aliases()));
         let (records, mut authority) = (found.unwrap_or_default(), Vec::new());
         if records.is_empty() {
             let owner = name::encode(domain.label()).unwrap_or_default();
             let data = self.start_of_authority(call, domain);
-            records::write_record(&mut authority, &owner, RecordType::SOA, self.ttl.negative, &[&data]);
+            records::write_record(
+                &mut authority,
+                &owner,
+                RecordType::SOA,
+                self.settings.ttl.negative,
+                &[&data],
+            );
         }
         Answer {
             code,
@@ -605,7 +440,7 @@ impl Resolver {
     }
 
     fn start_of_authority(&self, call: &Call, domain: Domain) -> Vec<u8> {
-        records::start_of_authority(domain, call.registry().revision().get(), self.ttl.negative)
+        records::start_of_authority(domain, call.registry().revision().get(), self.settings.ttl.negative)
     }
 
     /// The names of the services at an address. Other servers may know an address without services.
@@ -614,8 +449,7 @@ impl Resolver {
         if services.is_empty() {
             return Ok(ResponseCode::Refused.into());
         }
-        let mut records = Records::new(self.ttl.positive);
-        records.is_from_catalog = true;
+        let mut records = Records::new(self.settings.ttl.positive);
         if [RecordType::PTR, RecordType::ANY].contains(&kind) {
             let mut names: Vec<Vec<u8>> = services.iter().filter_map(service_name).collect();
             // Names that differ only in case are equal.
@@ -669,8 +503,8 @@ fn service_name(key: &ServiceKey) -> Option<Vec<u8>> {
     }
 }
 
-/// The code for a failed call.
-fn code(error: &Error) -> ResponseCode {
+/// The answer to a failed call.
+pub(crate) fn failure(error: &Error) -> Answer {
     let refusals = [
         Reason::Unauthenticated,
         Reason::PermissionDenied,
@@ -678,8 +512,8 @@ fn code(error: &Error) -> ResponseCode {
         Reason::RouteNotFound,
     ];
     if refusals.contains(&error.reason()) {
-        ResponseCode::Refused
+        ResponseCode::Refused.into()
     } else {
-        ResponseCode::ServFail
+        ResponseCode::ServFail.into()
     }
 }

@@ -1,28 +1,46 @@
-//! Answers the queries of the UDP socket, which the node provides.
+//! Admits queries, and answers those of the UDP socket, which the node provides.
 
 use std::{
+    future::ready,
     net::{IpAddr, SocketAddr},
     panic::AssertUnwindSafe,
     sync::Arc,
 };
 
-use futures::{FutureExt as _, StreamExt as _, future::ready, stream::BoxStream};
+use futures::{FutureExt as _, StreamExt as _, stream::BoxStream};
+use quorate_gateway::{ClientConnection, Credentials, Gateway};
+use quorate_registry::CallerLimit;
+use rand::rngs::StdRng;
 
-use super::{
-    Dns,
-    forwarder::Wait,
+use crate::{
+    Hosts, QUERY, REVERSE_QUERY, Settings,
+    forwarder::Forwarder,
     message::{Rejected, Request, Transport},
-    overload::{Admission, Permits, RESERVED_QUERIES},
+    name::reverse_address,
+    resolver::{Resolver, TIMEOUT, failure},
 };
 
-/// Queries over UDP that are answered at the same time. Each address has a share.
+/// Queries over UDP that are answered at the same time. Each address has a share, and its further queries are dropped:
+/// in the buffer of the socket, they would delay all addresses.
 pub(crate) const CONCURRENT_QUERIES: usize = 2_048;
 
-/// The limits under which a query runs.
+/// The parts of the front end that come from the node.
 #[derive(Debug)]
-pub(crate) enum Place {
-    Udp(Admission),
-    Tcp(Wait),
+pub struct Parts {
+    /// Admits the queries. DNS clients have no tokens: all of them have its default token.
+    pub gateway: Gateway,
+    /// The settings of this member.
+    pub settings: Settings,
+    /// Determines the order of answers.
+    pub random: StdRng,
+}
+
+/// Answers DNS queries. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct Dns {
+    pub(crate) gateway: Gateway,
+    resolver: Arc<Resolver>,
+    forwarder: Arc<Forwarder>,
 }
 
 /// A query or a response over UDP.
@@ -40,43 +58,36 @@ pub struct Datagram {
 ///
 /// The caller must not wait for a client between two responses: other queries are in progress meanwhile.
 pub fn answer_datagrams<'a>(dns: &'a Dns, queries: BoxStream<'a, Datagram>) -> BoxStream<'a, Datagram> {
-    // Each query that has not begun has a reference.
-    let backlog = Arc::new(());
-    // The recovery from a long pause is too long for a queue.
-    let queries = dns.0.forwarder.short_pauses.queue(&*dns.1, queries);
-    let responses = queries.map(move |(query, pending)| {
-        let backlog = Arc::clone(&backlog);
+    let shares = dns.gateway.new_limit(CallerLimit::Requests, CONCURRENT_QUERIES);
+    let responses = queries.map(move |query| {
+        let shares = Arc::clone(&shares);
         async move {
-            let pattern = || dns.0.forwarder.pattern_of(&query.bytes);
-            let (admission, _share) =
-                dns.0
-                    .overload
-                    .enter(query.client.ip().into(), Arc::strong_count(&backlog), pattern)?;
-            drop(backlog);
+            let _share = shares.acquire(query.client.ip().into(), 1).ok()?;
             // Boxed, so that a dropped query does not move the memory for it.
-            let bytes = Box::pin(dns.respond(&query.bytes, query.client, Place::Udp(admission))).await?;
-            drop(pending);
+            let bytes = Box::pin(dns.respond(&query.bytes, query.client, Transport::Udp)).await?;
             Some(Datagram { bytes, ..query })
         }
     });
-    responses
-        .buffer_unordered(CONCURRENT_QUERIES + RESERVED_QUERIES)
-        .filter_map(ready)
-        .boxed()
+    responses.buffer_unordered(CONCURRENT_QUERIES).filter_map(ready).boxed()
 }
 
 // === impl Dns ===
 
 impl Dns {
+    /// Creates the front end.
+    pub fn new(mut parts: Parts, hosts: Hosts) -> Self {
+        Self {
+            gateway: parts.gateway,
+            forwarder: Arc::new(Forwarder::new(parts.settings.clone())),
+            resolver: Arc::new(Resolver::new(parts.settings, hosts, &mut parts.random)),
+        }
+    }
+
     /// The response to a message; none if it is not answered.
-    pub(crate) async fn respond(&self, message: &[u8], source: SocketAddr, place: Place) -> Option<Vec<u8>> {
+    pub(crate) async fn respond(&self, message: &[u8], source: SocketAddr, transport: Transport) -> Option<Vec<u8>> {
         let responding = async {
-            let (transport, admission, wait) = match place {
-                Place::Udp(admission) => (Transport::Udp, admission, None),
-                Place::Tcp(wait) => (Transport::Tcp, Admission::Granted(Permits::default()), Some(wait)),
-            };
             match Request::parse(message, transport) {
-                Ok(request) => self.0.respond(&request, source, admission, wait).await,
+                Ok(request) => Some(self.respond_to_request(&request, source).await),
                 Err(Rejected::Response(response)) => Some(response),
                 Err(Rejected::Silence) => None,
             }
@@ -86,5 +97,26 @@ impl Dns {
             tracing::error!(%source, "a DNS query caused a panic");
             None
         })
+    }
+
+    async fn respond_to_request(&self, request: &Request<'_>, source: SocketAddr) -> Vec<u8> {
+        let connection = ClientConnection::from(source);
+        let credentials = Credentials::of_connection(&connection);
+        let operation = reverse_address(request.query.name()).map_or(QUERY, |_| REVERSE_QUERY);
+        let call = match self.gateway.admit(operation, credentials, Some(TIMEOUT)).await {
+            Ok(call) => call,
+            Err(error) => return request.respond(&failure(&error), 0),
+        };
+        let handler = async {
+            // Boxed, so that the usual query does not move the memory for it.
+            if !call.registry().is_ready()
+                && let Some(response) = Box::pin(self.forwarder.ask(&call, request, source)).await
+            {
+                return Ok(response);
+            }
+            self.resolver.respond(&call, request).await
+        };
+        let response = call.run(handler).await;
+        response.unwrap_or_else(|error| request.respond(&failure(&error), 0))
     }
 }

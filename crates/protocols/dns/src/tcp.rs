@@ -61,7 +61,7 @@ where
     let server = TcpServer {
         open: Connections::new(open_max),
         sending: Connections::new(LONG_RESPONSES_MAX),
-        reports: dns.0.gateway.new_limit(CallerLimit::Connections, open_max),
+        reports: dns.gateway.new_limit(CallerLimit::Connections, open_max),
         dns,
     };
     let mut running = FuturesUnordered::new();
@@ -131,11 +131,7 @@ impl TcpServer {
             });
             let (mut queries, mut pipeline) = (pin!(queries.fuse()), Pipeline::new(&self.dns, source));
             loop {
-                let begin = || {
-                    entry.set_busy(true);
-                    // Some connections have to stay idle, or new connections would evict the queries that wait.
-                    self.open.room_for(caller)
-                };
+                let begin = || entry.set_busy(true);
                 let Some(response) = pipeline.next_response(&mut queries, begin).await else {
                     return;
                 };

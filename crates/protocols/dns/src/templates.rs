@@ -31,15 +31,6 @@ impl Templates {
         self.0.get(&stored.id, |at| *at == stored.modify_revision).flatten()
     }
 
-    /// Fills in a query, unless that needs a worker.
-    pub(crate) fn resolve_cheaply(&self, stored: &StoredQuery, name: &str) -> Option<Query> {
-        match self.get(stored) {
-            Some(template) => template.resolve(name).ok(),
-            None if has_regexp(stored) => None,
-            None => Query::resolve(stored, name).ok(),
-        }
-    }
-
     /// Fills in a template, and caches it. Needs a worker.
     pub(crate) fn resolve(&self, stored: &StoredQuery, name: &str) -> Option<Query> {
         let known = self.0.get(&stored.id, |at| *at == stored.modify_revision);

@@ -13,9 +13,6 @@ use crate::{
     status::Status,
 };
 
-/// Higher than any revision, and within a `long` of Java.
-const PARTIAL_VERSION_MIN: u64 = 1 << 62;
-
 /// The name by which clients know an instance.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Name {
@@ -44,8 +41,6 @@ pub(crate) struct Catalog {
     pub(crate) history: History,
     /// The revision of the last change in the namespace.
     pub(crate) revision: Revision,
-    /// Whether some services are older than the revision.
-    pub(crate) is_partial: bool,
     /// Increases with each change of the entries or of the history.
     pub(crate) version: u64,
 }
@@ -90,15 +85,6 @@ impl Entry {
 // === impl Catalog ===
 
 impl Catalog {
-    /// The Python client skips a delta with the version and the hash of its last delta, also from another member.
-    pub(crate) fn shown_version(&self) -> u64 {
-        if self.is_partial {
-            PARTIAL_VERSION_MIN + self.version
-        } else {
-            self.revision.get()
-        }
-    }
-
     /// Adds or replaces an instance. With the time of the change, deltas contain it.
     pub(crate) fn put(&mut self, instance: ResolvedInstance, changed_at: Option<Duration>) {
         let name = Name::of(&instance.instance);
@@ -107,9 +93,8 @@ impl Catalog {
         }
         let service = instance.key().service_key();
         if !self.services.contains_key(&service) {
-            self.history
-                .gaps
-                .record(&service.service, |gaps| gaps.application = changed_at);
+            let gaps = &mut self.history.gaps;
+            gaps.application = gaps.application.max(changed_at);
         }
         let status = Status::of(&instance);
         let entry = Arc::new(Entry { name, instance, status });
@@ -158,11 +143,6 @@ impl Catalog {
     /// Drops the changes that are no longer recent.
     pub(crate) fn expire(&mut self, now: Duration) {
         self.version += u64::from(self.history.expire(now));
-        let namespace = NamespaceName::default();
-        self.history.merge_gaps(|name| {
-            let (namespace, service) = (namespace.clone(), name.clone());
-            self.services.contains_key(&ServiceKey { namespace, service })
-        });
     }
 
     /// The instances of a service, regardless of permissions and namesakes.

@@ -1,18 +1,10 @@
 //! The last change of each instance that has changed recently, and the removals of a longer time.
-//!
-//! At a limit, only the services that exceed their share lose changes, and only their readers have gaps.
-
-mod gaps;
-mod shares;
 
 use std::{collections::HashSet, mem, sync::Arc, time::Duration};
 
 use imbl::{OrdMap, Vector};
 use quorate_model::{InstanceKey, ReadableServices, ServiceName};
-use quorate_state::Teams;
 
-pub(crate) use self::gaps::Gaps;
-use self::{gaps::GapsByService, shares::Use};
 use crate::catalog::Entry;
 
 /// How long deltas contain a change, as in Eureka: six default intervals of clients.
@@ -45,7 +37,21 @@ pub(crate) struct Change {
     pub(crate) entry: Arc<Entry>,
     pub(crate) action: Action,
     at: Duration,
-    team: Option<u64>,
+}
+
+/// The newest events of each kind that a client cannot take from the recent changes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Gaps {
+    /// The time of a change that only a full delta contains.
+    pub(crate) change: Option<Duration>,
+    /// The time of a change that was dropped while it was recent.
+    pub(crate) dropped: Option<Duration>,
+    /// The time of a removal that no full delta contains.
+    pub(crate) removal: Option<Duration>,
+    /// The time of the first instance of an application, which the Python client ignores in any delta.
+    pub(crate) application: Option<Duration>,
+    /// The time of a restart or an installed snapshot, whose changes any client may have missed.
+    pub(crate) replacement: Option<Duration>,
 }
 
 /// The recent changes. Cheap to clone.
@@ -60,9 +66,7 @@ pub(crate) struct History {
     /// Oldest first.
     removals: Vector<Change>,
     removals_len: usize,
-    pub(crate) gaps: GapsByService,
-    /// The teams that share the limits.
-    pub(crate) teams: Teams,
+    pub(crate) gaps: Gaps,
 }
 
 // === impl Action ===
@@ -83,10 +87,6 @@ impl Change {
     fn row_len(&self) -> usize {
         ROW_LEN + self.entry.instance.spec().encoded_len()
     }
-
-    fn service(&self) -> &ServiceName {
-        &self.entry.key().service
-    }
 }
 
 // === impl History ===
@@ -101,105 +101,52 @@ impl History {
                 action = Action::Modified;
             }
         }
-        let team = self.teams.of(&entry.key().service_key());
-        let change = Change {
-            entry,
-            action,
-            at,
-            team,
-        };
+        let change = Change { entry, action, at };
         if action == Action::Deleted {
             self.removals_len += change.row_len();
             self.removals.push_back(change.clone());
-            self.limit_removals();
         }
         self.changes.insert(self.last_number, change);
-        self.limit_changes();
-    }
-
-    fn limit_changes(&mut self) {
-        if self.changes.len() <= CHANGES_MAX {
-            return;
+        while self.removals_len > REMOVALS_LEN_MAX {
+            self.forget_oldest_removal();
         }
-        let uses = self.changes.iter().map(|(number, change)| Use {
-            team: change.team,
-            name: change.service().as_str(),
-            len: 1,
-            value: *number,
-        });
-        for number in shares::displaced(uses.collect(), CHANGES_MAX) {
-            self.forget_change(number, true);
+        if self.changes.len() > CHANGES_MAX {
+            self.forget_oldest_change();
+            self.gaps.dropped = self.gaps.change;
         }
     }
 
-    fn limit_removals(&mut self) {
-        if self.removals_len <= REMOVALS_LEN_MAX {
-            return;
+    fn forget_oldest_change(&mut self) {
+        let number = self.changes.get_min().map(|(number, _)| *number);
+        if let Some(change) = number.and_then(|it| self.changes.remove(&it)) {
+            self.numbers.remove(change.entry.key());
+            self.gaps.change = self.gaps.change.max(Some(change.at));
         }
-        let removals = mem::take(&mut self.removals);
-        let uses = removals.iter().enumerate().map(|(position, removal)| Use {
-            team: removal.team,
-            name: removal.service().as_str(),
-            len: removal.row_len(),
-            value: position,
-        });
-        let displaced = shares::displaced(uses.collect(), REMOVALS_LEN_MAX);
-        for (position, removal) in removals.into_iter().enumerate() {
-            if displaced.binary_search(&position).is_ok() {
-                self.forget_removal(&removal);
-            } else {
-                self.removals.push_back(removal);
-            }
+    }
+
+    fn forget_oldest_removal(&mut self) {
+        if let Some(removal) = self.removals.pop_front() {
+            self.removals_len -= removal.row_len();
+            self.gaps.removal = self.gaps.removal.max(Some(removal.at));
         }
     }
 
     /// Drops the changes that are no longer recent, and the old removals. Returns whether a delta may differ afterwards.
     pub(crate) fn expire(&mut self, now: Duration) -> bool {
-        let (was_complete, counts) = (self.is_complete(&ReadableServices::All), self.counts());
+        let was_complete = self.is_complete();
+        let counts = self.counts();
         self.expired_at = now;
-        while let Some((number, oldest)) = self.changes.get_min()
-            && oldest.at + RETENTION <= now
-        {
-            self.forget_change(*number, false);
+        while self.changes.get_min().is_some_and(|(_, it)| it.at + RETENTION <= now) {
+            self.forget_oldest_change();
         }
-        while self.removals.front().is_some_and(|it| it.at + REMOVAL_RETENTION <= now)
-            && let Some(oldest) = self.removals.pop_front()
-        {
-            self.forget_removal(&oldest);
+        while self.removals.front().is_some_and(|it| it.at + REMOVAL_RETENTION <= now) {
+            self.forget_oldest_removal();
         }
         !was_complete || self.counts() != counts
     }
 
     fn counts(&self) -> (usize, usize) {
         (self.changes.len(), self.removals.len())
-    }
-
-    fn forget_change(&mut self, number: u64, is_recent: bool) {
-        if let Some(change) = self.changes.remove(&number) {
-            self.numbers.remove(change.entry.key());
-            self.gaps.record(change.service(), |gaps| {
-                (gaps.change, gaps.dropped) = (Some(change.at), is_recent.then_some(change.at));
-            });
-        }
-    }
-
-    fn forget_removal(&mut self, removal: &Change) {
-        self.removals_len -= removal.row_len();
-        self.gaps
-            .record(removal.service(), |gaps| gaps.removal = Some(removal.at));
-    }
-
-    /// Limits the records of gaps. Services with instances or with retained changes keep their own records.
-    pub(crate) fn merge_gaps(&mut self, has_instances: impl Fn(&ServiceName) -> bool) {
-        if self.gaps.needs_merge() {
-            let retained: HashSet<_> = self
-                .changes
-                .values()
-                .chain(&self.removals)
-                .map(Change::service)
-                .collect();
-            self.gaps.merge(|name| retained.contains(name) || has_instances(name));
-        }
     }
 
     pub(crate) fn changes(&self) -> impl Iterator<Item = &Change> {
@@ -211,9 +158,8 @@ impl History {
         self.removals.iter().map(|removal| &*removal.entry)
     }
 
-    /// Whether the history contains all recent changes of the readable services.
-    pub(crate) fn is_complete(&self, readable: &ReadableServices) -> bool {
-        let dropped_at = self.gaps.of(readable).dropped;
-        dropped_at.is_none_or(|at| at + RETENTION <= self.expired_at)
+    /// Whether the history contains all recent changes.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.gaps.dropped.is_none_or(|at| at + RETENTION <= self.expired_at)
     }
 }

@@ -19,7 +19,6 @@ mod history;
 mod listing;
 mod metadata;
 mod names;
-mod outdated;
 mod reads;
 mod refusal;
 mod registration;

@@ -11,7 +11,6 @@ use crate::{
     fields,
     history::Action,
     names,
-    outdated::Shown,
     refusal::Refusal,
     repairs::Repair,
     writer::{Encoding, Format, Writer},
@@ -48,17 +47,7 @@ pub(crate) struct Query {
     pub(crate) encoding: Encoding,
 }
 
-impl Query {
-    /// The services that the response can contain.
-    pub(crate) fn shown(&self) -> Shown {
-        let app = match &self.subject {
-            Subject::Application(app) => Some(app.clone()),
-            Subject::Applications | Subject::Delta(_) | Subject::Vip { .. } | Subject::InstanceById(_) => None,
-        };
-        let readable = self.readable.clone();
-        Shown { readable, app }
-    }
-}
+impl Query {}
 
 type Row<'a> = (&'a Entry, Action);
 
@@ -73,7 +62,7 @@ impl Query {
     pub(crate) fn encode(&self, catalog: &Catalog) -> Result<Vec<u8>, Refusal> {
         let (readable, mut writer) = (&self.readable, Writer::new(self.encoding));
         let mut visible = catalog.visible(readable);
-        let version = catalog.shown_version().to_string();
+        let version = catalog.revision.to_string();
         match &self.subject {
             Subject::Applications => {
                 let hash = hash(catalog.visible(readable));
@@ -119,7 +108,7 @@ impl Query {
         let recent = |hash: &str| {
             let rows = catalog
                 .history
-                .is_complete(&self.readable)
+                .is_complete()
                 .then(|| changes(catalog, &self.readable))?;
             Some(write(version, hash, &rows, DELTA_FITS)).filter(DELTA_FITS)
         };

@@ -15,7 +15,6 @@ use crate::{
     catalog::Name,
     listing::{self, Query, Subject},
     names,
-    outdated::Shown,
     refusal::Refusal,
     repairs::{Host, Repair},
     request::Request,
@@ -56,7 +55,7 @@ pub(crate) async fn delta(request: &Request<'_>) -> Result<Response, Refusal> {
         Format::Json => drawn.and(Some(Repair::Refresh)),
         Format::Xml => {
             let (applied, readable) = begin(request).await?;
-            let gaps = shared.follower.latest(applied).await?.history.gaps.of(&readable);
+            let gaps = shared.follower.catalog(applied).await?.history.gaps;
             let (host, now) = (Host::of(request), call.registry().clock().now());
             shared.repairs().select(host, &readable, gaps, now, drawn)
         }
@@ -92,11 +91,7 @@ pub(crate) async fn instance_by_id(request: &Request<'_>) -> Result<Response, Re
 /// `GET apps/APP/ID`. It is not counted as a lookup: Spring requests its own instance in this way.
 pub(crate) async fn instance(request: &Request<'_>) -> Result<Response, Refusal> {
     let (applied, readable) = begin(request).await?;
-    let shown = Shown {
-        readable: readable.clone(),
-        app: Some(names::in_upper_case(&request.arguments.name)),
-    };
-    let catalog = request.shared.follower.catalog(applied, shown).await?;
+    let catalog = request.shared.follower.catalog(applied).await?;
     let (name, encoding) = (
         Name::new(&request.arguments.name, &request.arguments.id),
         request.encoding(),

@@ -53,7 +53,7 @@ impl Refusal {
 
 impl From<Error> for Refusal {
     fn from(error: Error) -> Self {
-        let message = error.foreign_message();
+        let message = error.to_string();
         if error.reason() == Reason::Unauthenticated {
             let text = format!("{message} (the token is the password in the URL: http://user:TOKEN@HOST/eureka/)");
             return Self::new(error.reason(), text);

@@ -7,7 +7,6 @@
 
 use std::{collections::HashMap, hash::BuildHasher as _, mem, net::IpAddr, time::Duration};
 
-use http::header::USER_AGENT;
 use quorate_model::ReadableServices;
 use quorate_registry::CallerKey;
 use rand::{Rng, RngExt as _};
@@ -55,8 +54,6 @@ pub(crate) enum Repair {
 pub(crate) struct Host {
     caller: CallerKey,
     address: Option<IpAddr>,
-    /// Separates other programs from the Python client, which sends no such header.
-    has_user_agent: bool,
 }
 
 /// The hosts that fetch deltas in XML.
@@ -107,7 +104,6 @@ impl Host {
         Self {
             caller: request.call.caller(),
             address: request.call.address().map(|address| address.ip()),
-            has_user_agent: request.head.headers.contains_key(USER_AGENT),
         }
     }
 }
@@ -234,7 +230,6 @@ mod tests {
     const HOST: Host = Host {
         caller: CallerKey::Unknown,
         address: None,
-        has_user_agent: false,
     };
 
     const ALL: &ReadableServices = &ReadableServices::All;

@@ -72,12 +72,8 @@ impl Responses {
             return recent;
         }
         let mut worker: Option<Worker> = None;
-        for step in 0..STEPS_MAX {
-            // Only the first step waits for outdated services, because later steps may occupy a worker.
-            let catalog = match step {
-                0 => follower.catalog(applied, query.shown()).await?,
-                1.. => follower.latest(applied).await?,
-            };
+        for _ in 0..STEPS_MAX {
+            let catalog = follower.catalog(applied).await?;
             let step = self.next_step(&query, catalog.version, clock.now(), worker.is_some());
             match (step, worker.take()) {
                 (Step::Respond(encoded), _) => return encoded,

@@ -20,8 +20,8 @@ use tokio::{sync::oneshot, task::yield_now, time::Instant};
 use tracing::{Instrument as _, Span};
 
 use crate::{
-    BodyMemory, Class, Error, Failure, Operation, ReadBody, Recipient, RequestBody, Requirement, UnreadResponses,
-    Worker, bodies::DECODED_SMALL_LEN_MAX, deadline::Deadline, gateway::Shared, request_metrics::RequestMetrics,
+    BodyMemory, Class, Error, Failure, Operation, ReadBody, RequestBody, Requirement, UnreadResponses, Worker,
+    bodies::DECODED_SMALL_LEN_MAX, deadline::Deadline, gateway::Shared, request_metrics::RequestMetrics,
     turns::Account,
 };
 
@@ -127,36 +127,11 @@ impl Call {
         self.0.is_enforced && !crate::gateway::has_valid_token(self.registry())
     }
 
-    /// The client that has to read the response.
-    pub fn recipient(&self) -> Recipient {
-        Recipient {
-            caller: self.caller(),
-            address: self.address(),
-        }
-    }
-
     /// Runs the handler of the request in the turns of its caller and until its deadline, and counts the result.
-    pub fn run<T, E: Failure>(
-        &self,
-        handler: impl Future<Output = Result<T, E>>,
-    ) -> impl Future<Output = Result<T, E>> {
-        self.run_in_queue(0, handler)
-    }
-
-    /// The same for a caller that stands for several clients. Its queues are served round robin, from its one budget.
-    pub async fn run_in_queue<T, E: Failure>(
-        &self,
-        queue: u64,
-        handler: impl Future<Output = Result<T, E>>,
-    ) -> Result<T, E> {
+    pub async fn run<T, E: Failure>(&self, handler: impl Future<Output = Result<T, E>>) -> Result<T, E> {
         let parts = &*self.0;
         let handler = pin!(handler.instrument(parts.record.span()));
-        let in_turns = pin!(
-            parts
-                .gateway
-                .turns
-                .run(parts.account, queue, &parts.is_blocked, handler)
-        );
+        let in_turns = pin!(parts.gateway.turns.run(parts.account, &parts.is_blocked, handler));
         let result = parts.deadline.limit(parts.record.operation.effect, in_turns).await;
         let result = result.unwrap_or_else(|error| Err(error.into()));
         let blocked_for = std::mem::take(&mut *self.held()).blocked_for.unwrap_or_default();
@@ -300,7 +275,7 @@ impl Call {
         let tasks = self.0.gateway.registry.tasks();
         tasks.spawn_finishing("stream-turn", TaskPolicy::Expendable, async move {
             let (parts, turn) = (&*call.0, pin!(async { call.charge(time) }));
-            parts.gateway.turns.run(parts.account, 0, &parts.is_blocked, turn).await;
+            parts.gateway.turns.run(parts.account, &parts.is_blocked, turn).await;
             let _stream_has_ended = done.send(());
         });
         let _is_stopping = taken.await;
@@ -314,34 +289,30 @@ impl Call {
     /// The body of a response. A long one counts towards the limit of unread responses until the client has read it.
     pub fn respond(&self, content: impl Into<Bytes>) -> Result<Body, Error> {
         let unread = self.unread_responses();
-        unread.body(self.recipient(), content.into(), Bytes::new(), false)
+        unread.body(self.caller(), content.into(), Bytes::new(), false)
     }
 
     /// The same with content from a cache, which counts once for all responses.
     pub fn respond_shared(&self, content: Bytes) -> Result<Body, Error> {
         self.unread_responses()
-            .body(self.recipient(), Bytes::new(), content, false)
+            .body(self.caller(), Bytes::new(), content, false)
     }
 
     /// The same for a message of a stream, which has one at a time.
     #[expect(clippy::missing_panics_doc, reason = "messages of streams are never refused")]
     pub fn stream_message(&self, content: Bytes) -> Body {
-        let body = self
-            .unread_responses()
-            .body(self.recipient(), content, Bytes::new(), true);
+        let body = self.unread_responses().body(self.caller(), content, Bytes::new(), true);
         body.expect("messages of streams are never refused")
     }
 
     /// Whether a stream may encode a message of `len` bytes without a wait.
     pub fn has_stream_memory(&self, len: usize) -> bool {
-        self.unread_responses().has_stream_memory(self.recipient(), len)
+        self.unread_responses().has_stream_memory(self.caller(), len)
     }
 
     /// Waits until a stream may encode a message of `len` bytes. Fails if no memory becomes free.
     pub async fn wait_for_stream_memory(&self, len: usize) -> Result<(), Error> {
-        self.unread_responses()
-            .wait_for_stream_memory(self.recipient(), len)
-            .await
+        self.unread_responses().wait_for_stream_memory(self.caller(), len).await
     }
 
     fn held(&self) -> MutexGuard<'_, Held> {

@@ -9,22 +9,8 @@ use tonic::Status;
 
 use crate::Reason;
 
-/// Advice that needs the native API or `quorate`, each with its replacement for clients of Consul and Eureka.
-const FOREIGN_ADVICE: [(&str, &str); 7] = [
-    (": send one as `authorization: Bearer …`, or set QUORATE_TOKEN_FILE", ""),
-    ("choose another id or take it over", "choose another id"),
-    (
-        "wait for more instances, or force the change",
-        "wait for more instances",
-    ),
-    (
-        "wait, or break the lock; its holder gives the token",
-        "wait until it is released",
-    ),
-    ("retry, or use a stale read", "retry, or use another member"),
-    ("retry with a longer timeout", "retry, or use another member"),
-    ("run `quorate ", "ask an operator of the cluster to run `quorate "),
-];
+/// Follows the message for a client of the native API. The front ends of other protocols have advice of their own.
+const TOKEN_ADVICE: &str = "send a token as `authorization: Bearer …`, or set QUORATE_TOKEN_FILE";
 
 /// The reason why a request failed, and a message that contains what is wrong and what to do.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -36,6 +22,8 @@ pub struct Error {
     retry_after: Option<Duration>,
     /// Whether the error is [`status::BELOW_MINIMUM`], for which `reason` is only the closest match.
     is_below_minimum: bool,
+    /// Whether the request needs a token, and has none.
+    lacks_token: bool,
 }
 
 /// The error of a front end.
@@ -59,6 +47,7 @@ impl Error {
             message: message.into(),
             retry_after: None,
             is_below_minimum: false,
+            lacks_token: false,
         }
     }
 
@@ -71,13 +60,6 @@ impl Error {
     /// The reason from the error table.
     pub fn reason(&self) -> Reason {
         self.reason
-    }
-
-    /// The message for a client of Consul or Eureka, without advice that it cannot follow. The front end adds how to
-    /// send a token.
-    pub fn foreign_message(&self) -> String {
-        let replace = |message: String, (native, foreign): (&str, &str)| message.replace(native, foreign);
-        FOREIGN_ADVICE.into_iter().fold(self.message.clone(), replace)
     }
 
     /// The word for the error in the API.
@@ -99,6 +81,7 @@ impl From<&registry::Error> for Error {
         if let registry::Error::Rejected(rejection) | registry::Error::BatchRejected { rejection, .. } = error {
             converted.is_below_minimum = matches!(rejection, Rejection::BelowMinimum { .. });
         }
+        converted.lacks_token = matches!(error, registry::Error::NoToken);
         converted
     }
 }
@@ -123,6 +106,9 @@ impl From<Error> for Status {
     fn from(error: Error) -> Self {
         if error.is_below_minimum {
             return status::below_minimum(error.message);
+        }
+        if error.lacks_token {
+            return error.reason.status(format!("{error}: {TOKEN_ADVICE}"));
         }
         match error.retry_after {
             Some(delay) => error.reason.status_retry_after(error.message, delay),
@@ -161,7 +147,7 @@ fn reason(error: &registry::Error) -> Reason {
         Error::UpgradePending { .. } => Reason::UpgradePending,
         Error::NoMatch { .. } => Reason::NotFound,
         Error::MemberNotFound { .. } => Reason::MemberNotFound,
-        Error::Unauthenticated { .. } => Reason::Unauthenticated,
+        Error::NoToken | Error::Unauthenticated { .. } => Reason::Unauthenticated,
         Error::PermissionDenied { .. } | Error::Forbidden { .. } => Reason::PermissionDenied,
         Error::ForeignOrigin { .. } => Reason::ForeignOrigin,
         Error::AccessChangeRefused { .. } => Reason::AccessChangeRefused,

@@ -101,7 +101,7 @@ impl Gateway {
         let (reports, tasks) = (registry.limit_reports(), registry.tasks());
         let turns = Arc::new(Turns::new(Arc::clone(registry.clock()), tasks.long_polls()));
         tasks.spawn("turns", TaskPolicy::Essential, Arc::clone(&turns).run_rounds());
-        let unread = Arc::new(UnreadResponses::new(UNREAD_LEN_MAX, Arc::clone(reports)));
+        let unread = Arc::new(UnreadResponses::new(UNREAD_LEN_MAX, reports));
         let sweeping = Arc::clone(&unread).sweep_forever();
         tasks.spawn("unread-responses", TaskPolicy::Essential, sweeping);
         let (drain, draining) = Drain::new();

@@ -52,5 +52,5 @@ pub use quorate_proto::status::Reason;
 pub use request_metrics::MethodCounts;
 pub use requests::REQUESTS_MAX;
 pub use response_cache::ResponseCache;
-pub use unread::{PIECE_LEN_MIN, Recipient, Unread, UnreadResponses, WAITING_LEN_MIN};
+pub use unread::{PIECE_LEN_MIN, Unread, UnreadResponses, WAITING_LEN_MIN};
 pub use workers::Worker;

@@ -84,10 +84,8 @@ struct AccountState {
     budget: i64,
     /// The mean processor time of a poll.
     poll_time: i64,
-    /// Waiting handlers by queue, and in the order of their arrival.
-    waiting: BTreeMap<(u64, u64), Waker>,
-    /// The queues from this number on are served next.
-    next_queue: u64,
+    /// Waiting handlers in the order of their arrival.
+    waiting: BTreeMap<u64, Waker>,
     /// Its handlers of this round that have not run yet.
     woken: usize,
 }
@@ -97,7 +95,7 @@ struct HandlerTurns<'a> {
     turns: &'a Turns,
     account: Account,
     /// Its place among the waiting handlers.
-    place: Option<(u64, u64)>,
+    place: Option<u64>,
 }
 
 // === impl Turns ===
@@ -116,14 +114,13 @@ impl Turns {
         }
     }
 
-    /// Runs a handler. Each poll waits for the turn of its account, whose queues are served round robin.
+    /// Runs a handler. Each poll waits for the turn of its account.
     ///
     /// While the handler has set `is_blocked`, it has no account: each round visits all accounts, and thousands of
     /// callers may wait for changes.
     pub(crate) async fn run<F: Future>(
         &self,
         account: Account,
-        queue: u64,
         is_blocked: &AtomicBool,
         mut handler: Pin<&mut F>,
     ) -> F::Output {
@@ -131,7 +128,7 @@ impl Turns {
         poll_fn(|context| {
             if !is_blocked.load(Ordering::Relaxed) {
                 let turns = turns.get_or_insert_with(|| HandlerTurns::new(self, account));
-                ready!(turns.poll_turn(queue, context));
+                ready!(turns.poll_turn(context));
             }
             let started = self.clock.now();
             let polled = handler.as_mut().poll(context);
@@ -250,19 +247,12 @@ impl AccountState {
     fn wake(&mut self, wakers: &mut Vec<Waker>) {
         let mut budget = self.budget;
         while budget > 0
-            && let Some(waker) = self.pop_next()
+            && let Some((_, waker)) = self.waiting.pop_first()
         {
             budget -= self.poll_time.max(nanos(POLL_TIME_MIN));
             self.woken += 1;
             wakers.push(waker);
         }
-    }
-
-    fn pop_next(&mut self) -> Option<Waker> {
-        let later = self.waiting.range((self.next_queue, 0)..).next();
-        let (&(queue, place), _) = later.or_else(|| self.waiting.first_key_value())?;
-        self.next_queue = queue.wrapping_add(1);
-        self.waiting.remove(&(queue, place))
     }
 }
 
@@ -297,7 +287,7 @@ impl<'a> HandlerTurns<'a> {
     }
 
     /// Ready if the handler may run now.
-    fn poll_turn(&mut self, queue: u64, context: &Context<'_>) -> Poll<()> {
+    fn poll_turn(&mut self, context: &Context<'_>) -> Poll<()> {
         let mut state = self.turns.state();
         let State {
             accounts,
@@ -312,8 +302,8 @@ impl<'a> HandlerTurns<'a> {
             if account.budget > 0 && account.waiting.is_empty() && account.woken == 0 {
                 return Poll::Ready(());
             }
-            account.waiting.insert((queue, *next_place), context.waker().clone());
-            self.place = Some((queue, *next_place));
+            account.waiting.insert(*next_place, context.waker().clone());
+            self.place = Some(*next_place);
             *next_place += 1;
             if *woken == 0 {
                 self.turns.round_due.notify_one();

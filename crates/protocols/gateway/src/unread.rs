@@ -3,34 +3,23 @@
 //! HTTP/2 allows a client to send requests and read nothing of the responses. This module passes a long response to the
 //! connection piece by piece. If the client does not read a piece, the rest is dropped.
 
-mod shared_bytes;
-mod stream_memory;
-
 use std::{
     collections::BTreeMap,
     mem,
-    net::SocketAddr,
     pin::Pin,
-    sync::{
-        Arc, Weak,
-        atomic::{AtomicUsize, Ordering},
-    },
+    sync::{Arc, Weak},
     task::{Context, Poll, Waker},
     time::Duration,
 };
 
-use axum::body::Body;
+use axum::body::{Body, HttpBody};
 use bytes::{Buf as _, BufMut as _, Bytes, buf::Chain};
-use hyper::body::{Body as HttpBody, Frame};
+use hyper::body::Frame;
 use parking_lot::{Mutex, MutexGuard};
 use quorate_registry::{CallerKey, CallerLimit, LimitReached, LimitReports, Share, Shares};
 use tokio::time::{Instant, sleep};
 
 use crate::{Error, Reason};
-use shared_bytes::{SharedBytes, SharedUse};
-use stream_memory::{StreamMemory, StreamShare};
-
-pub use stream_memory::WAITING_LEN_MIN;
 
 /// The length of the first piece, and of responses that are not split: one HTTP/2 frame, the usual cost of a stream. It
 /// is one byte less, so that the flow-control window of a client never ends with a piece: a stream that waits for its
@@ -50,33 +39,27 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 /// No request has more time for its response.
 const IDLE_SWEEPS_MAX: u32 = 3;
 
-/// The fraction of the limit that the reserve adds.
-const RESERVE_DIVISOR: usize = 4;
+/// Shorter messages of streams never wait, so that changes and progress markers pass a caller's unread messages.
+pub const WAITING_LEN_MIN: usize = 32 << 10;
 
-/// A caller with this fraction of the limit gets no more of the reserve: 1 MiB, or some thousand instances.
-const FEW_BYTES_DIVISOR: usize = 128;
+/// A message waits for this multiple of its length: room for the shorter messages that share its buffer.
+const ROOM_MULTIPLE: usize = 2;
 
-/// The client that has to read a response.
-#[derive(Debug, Clone, Copy)]
-pub struct Recipient {
-    /// The caller to which limits apply.
-    pub caller: CallerKey,
-    /// Distinguishes the connections of the caller.
-    pub address: Option<SocketAddr>,
-}
+/// The longest wait of a message for memory. By then, the messages that were unread at its start are dropped.
+const WAIT_MAX: Duration = SWEEP_INTERVAL.saturating_mul(IDLE_SWEEPS_MAX + 1);
+
+/// The pauses of a waiting message, which grow with its wait. Waking all of them for each sent message would cost more.
+const PAUSE_MIN: Duration = Duration::from_millis(50);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// The unread responses of a member.
 #[derive(Debug)]
 pub struct UnreadResponses {
     len_max: usize,
-    /// The bytes of responses and of messages together.
-    len: Arc<AtomicUsize>,
-    /// Divides the limit of responses between callers.
+    /// The limit for responses, beyond which a request is refused.
     shares: Arc<Shares>,
-    /// For callers with few unread bytes, while other callers fill `shares`.
-    reserve: Arc<Shares>,
-    /// Divides the limit for the messages of streams between callers.
-    streams: Arc<StreamMemory>,
+    /// The limit for the messages of streams, beyond which a long message waits before it is encoded.
+    streams: Arc<Shares>,
     /// Locked only for responses in several pieces.
     responses: Mutex<Responses>,
 }
@@ -89,11 +72,12 @@ struct Responses {
     shared: BTreeMap<(usize, usize), Weak<SharedBytes>>,
 }
 
-/// Memory of unread responses, until it is dropped.
+/// Bytes from a cache that unread responses have. They count once, towards the caller of the first response.
 #[derive(Debug)]
-struct Reservation {
-    len: usize,
-    total: Arc<AtomicUsize>,
+struct SharedBytes {
+    /// Keeps other bytes from getting the same address.
+    _bytes: Bytes,
+    _share: Share,
 }
 
 /// A response in several pieces. Its body drops it.
@@ -108,9 +92,6 @@ pub struct Unread {
 struct UnreadResponse {
     /// Messages of a stream may wait for a long time. They are dropped only when memory is short.
     is_stream: bool,
-    recipient: Recipient,
-    began: Instant,
-    len: usize,
     state: Mutex<State>,
 }
 
@@ -122,21 +103,16 @@ struct State {
     piece_len: usize,
     /// Whether the connection is still sending the last piece.
     is_piece_out: bool,
-    /// When the connection last finished a piece.
-    read_at: Instant,
     idle_sweeps: u32,
     waker: Option<Waker>,
 }
 
 #[derive(Debug)]
 struct Rest {
-    _shared: Option<SharedUse>,
     bytes: Chain<Bytes, Bytes>,
-    _reservation: Reservation,
-    /// Absent for a message of a stream.
+    _shared: Option<Arc<SharedBytes>>,
+    /// Absent for a short message of a stream beyond the share of its caller.
     _share: Option<Share>,
-    /// Only for a message of a stream within the share of its caller.
-    stream_share: Option<StreamShare>,
 }
 
 /// A copy of a part of a response. A slice would retain the whole response in memory. The connection drops it after
@@ -149,42 +125,52 @@ struct Piece {
 // === impl UnreadResponses ===
 
 impl UnreadResponses {
-    /// Limits unread responses, and long messages of streams, to `len_max` bytes and a reserve each.
-    pub fn new(len_max: usize, reports: Arc<LimitReports>) -> Self {
+    /// Limits unread responses, and long messages of streams, to `len_max` bytes each.
+    pub fn new(len_max: usize, reports: &Arc<LimitReports>) -> Self {
+        let new_limit = || Arc::new(Shares::new(CallerLimit::UnreadResponses, len_max, Arc::clone(reports)));
         Self {
             len_max,
-            len: Arc::default(),
-            streams: Arc::new(StreamMemory::new(len_max, &reports)),
-            reserve: Arc::new(Shares::new(
-                CallerLimit::UnreadResponses,
-                len_max / RESERVE_DIVISOR,
-                Arc::clone(&reports),
-            )),
-            shares: Arc::new(Shares::new(CallerLimit::UnreadResponses, len_max, reports)),
+            shares: new_limit(),
+            streams: new_limit(),
             responses: Mutex::default(),
         }
     }
 
+    /// Whether a stream may encode a message of `len` bytes without a wait.
+    pub fn has_stream_memory(&self, caller: CallerKey, len: usize) -> bool {
+        self.check_stream_memory(caller, len).is_ok()
+    }
+
+    /// Waits until a stream may encode a message of `len` bytes. The message counts from [`Self::hold`] on.
+    pub async fn wait_for_stream_memory(&self, caller: CallerKey, len: usize) -> Result<(), Error> {
+        let began = Instant::now();
+        while let Err(reached) = self.check_stream_memory(caller, len) {
+            if began.elapsed() >= WAIT_MAX {
+                self.streams.report(caller);
+                let advice = "close the streams that are not read, or use another member";
+                return Err(Error::limit_reached(reached, advice));
+            }
+            // Boxed, so that other streams do not have the memory of a timer.
+            Box::pin(sleep((began.elapsed() / 4).clamp(PAUSE_MIN, PAUSE_MAX))).await;
+        }
+        Ok(())
+    }
+
+    fn check_stream_memory(&self, caller: CallerKey, len: usize) -> Result<(), LimitReached> {
+        if len < WAITING_LEN_MIN {
+            return Ok(());
+        }
+        self.streams.acquire_unreported(caller, ROOM_MULTIPLE * len).map(drop)
+    }
+
     fn acquire(&self, caller: CallerKey, len: usize) -> Result<Share, Error> {
-        self.shares.acquire_unreported(caller, len).or_else(|reached| {
-            let has_few = self.shares.used_by(caller) + self.reserve.used_by(caller) < self.len_max / FEW_BYTES_DIVISOR;
-            // As with all shares, a quarter remains for other callers.
-            let fits = len <= self.reserve.free() / 4 * 3;
-            if has_few
-                && fits
-                && let Ok(share) = self.reserve.acquire_unreported(caller, len)
-            {
-                return Ok(share);
-            }
-            if let LimitReached::Caller { .. } = reached {
-                self.shares.report(caller);
-            }
-            Err(self.refused(reached))
-        })
+        let advice = "read all responses, request pages with page_size, or use another member";
+        let share = self.shares.acquire(caller, len);
+        share.map_err(|reached| Error::limit_reached(reached, advice))
     }
 
     /// Counts bytes that many responses share once, until the last response is read.
-    fn share(&self, caller: CallerKey, bytes: &Bytes) -> Result<Option<SharedUse>, Error> {
+    fn share(&self, caller: CallerKey, bytes: &Bytes) -> Result<Option<Arc<SharedBytes>>, Error> {
         if bytes.is_empty() {
             return Ok(None);
         }
@@ -194,49 +180,45 @@ impl UnreadResponses {
             .entry((bytes.as_ptr().addr(), bytes.len()))
             .or_default();
         if let Some(shared) = known.upgrade() {
-            return Ok(Some(SharedUse::new(shared, caller)));
+            return Ok(Some(shared));
         }
-        let share = self.acquire(caller, bytes.len())?;
-        let reservation = Reservation::new(bytes.len(), &self.len);
-        let counted = Arc::new(SharedBytes::new(bytes.clone(), reservation, share));
+        let counted = Arc::new(SharedBytes {
+            _share: self.acquire(caller, bytes.len())?,
+            _bytes: bytes.clone(),
+        });
         *known = Arc::downgrade(&counted);
-        Ok(Some(SharedUse::new(counted, caller)))
+        Ok(Some(counted))
     }
 
     /// Registers a response, which consists of its own bytes and of bytes whose clones other responses may have. Fails if
     /// the limit is reached, except for messages of streams: see [`Self::wait_for_stream_memory`].
     pub fn hold(
         self: &Arc<Self>,
-        recipient: Recipient,
+        caller: CallerKey,
         own: Bytes,
         shared: Bytes,
         is_stream: bool,
     ) -> Result<Unread, Error> {
-        let (share, stream_share) = if is_stream {
-            (None, self.streams.acquire(recipient, own.len()))
+        let share = if !is_stream {
+            Some(self.acquire(caller, own.len())?)
+        } else if own.len() < WAITING_LEN_MIN {
+            self.streams.acquire_unreported(caller, own.len()).ok()
         } else {
-            (Some(self.acquire(recipient.caller, own.len())?), None)
+            // A translation to JSON can be longer than the room for which its message has waited.
+            Some(self.streams.overcommit(caller, own.len()))
         };
-        let reservation = Reservation::new(own.len(), &self.len);
         let rest = Rest {
-            _shared: self.share(recipient.caller, &shared)?,
+            _shared: self.share(caller, &shared)?,
             bytes: own.chain(shared),
-            _reservation: reservation,
             _share: share,
-            stream_share,
         };
-        let began = Instant::now();
         let response = Arc::new(UnreadResponse {
             is_stream,
-            recipient,
-            began,
-            len: rest.bytes.remaining(),
             state: Mutex::new(State {
                 rest: Some(rest),
                 is_sent: false,
                 piece_len: PIECE_LEN_MIN,
                 is_piece_out: false,
-                read_at: began,
                 idle_sweeps: 0,
                 waker: None,
             }),
@@ -256,7 +238,7 @@ impl UnreadResponses {
     /// The body of an HTTP response with the same content as in [`Self::hold`]. A short one is not registered.
     pub(crate) fn body(
         self: &Arc<Self>,
-        recipient: Recipient,
+        caller: CallerKey,
         own: Bytes,
         shared: Bytes,
         is_stream: bool,
@@ -264,7 +246,7 @@ impl UnreadResponses {
         match (own.len(), shared.len()) {
             (..=PIECE_LEN_MIN, 0) => Ok(own.into()),
             (0, ..=PIECE_LEN_MIN) => Ok(shared.into()),
-            _ => self.hold(recipient, own, shared, is_stream).map(Body::new),
+            _ => self.hold(caller, own, shared, is_stream).map(Body::new),
         }
     }
 
@@ -286,54 +268,15 @@ impl UnreadResponses {
     }
 
     fn is_memory_short(&self) -> bool {
-        self.len.load(Ordering::Relaxed) > self.len_max / 2
+        self.streams.free() < self.len_max / 2
     }
 
     fn oldest_first(&self) -> Vec<Arc<UnreadResponse>> {
         self.responses().by_number.values().filter_map(Weak::upgrade).collect()
     }
 
-    fn refused(&self, reached: LimitReached) -> Error {
-        match reached {
-            LimitReached::Member { .. } => self.overloaded(),
-            LimitReached::Caller { .. } => Error::new(
-                Reason::Overloaded,
-                format!(
-                    "this member has reached its limit of {reached}: read all responses, or request pages with page_size"
-                ),
-            ),
-        }
-    }
-
-    fn overloaded(&self) -> Error {
-        let mib = self.len_max >> 20;
-        Error::new(
-            Reason::Overloaded,
-            format!(
-                "unread responses have reached this member's limit of {mib} MiB: read all responses, request pages with \
-             page_size, or use another member"
-            ),
-        )
-    }
-
     fn responses(&self) -> MutexGuard<'_, Responses> {
         self.responses.lock()
-    }
-}
-
-// === impl Reservation ===
-
-impl Reservation {
-    fn new(len: usize, total: &Arc<AtomicUsize>) -> Self {
-        total.fetch_add(len, Ordering::Relaxed);
-        let total = Arc::clone(total);
-        Self { len, total }
-    }
-}
-
-impl Drop for Reservation {
-    fn drop(&mut self) {
-        self.total.fetch_sub(self.len, Ordering::Relaxed);
     }
 }
 
@@ -444,7 +387,6 @@ impl Drop for Piece {
     fn drop(&mut self) {
         let mut state = self.response.state();
         state.is_piece_out = false;
-        state.read_at = Instant::now();
         state.idle_sweeps = 0;
         // The next poll comes late if a slow client reads a translation of the response.
         let sent = state.rest.take_if(|rest| !rest.bytes.has_remaining());

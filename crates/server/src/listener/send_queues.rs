@@ -32,11 +32,11 @@ const LEN_MAX: usize = 256 << 20;
 const STREAM_LEN: usize = 4 << 10;
 
 /// The same for each later frame.
-pub(super) const FRAME_LEN: usize = 1 << 10;
+const FRAME_LEN: usize = 1 << 10;
 
 /// The memory of a stream that ends with unsent data. If the stream has waited for the window of its connection, the
 /// HTTP/2 library frees it only with the connection.
-pub(super) const CANCELLED_LEN: usize = 512;
+const CANCELLED_LEN: usize = 512;
 
 /// The pause between two searches of all connections, in which closed connections free their memory.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(10);

@@ -2,12 +2,10 @@
 
 use std::{path::Path, sync::Arc, time::Duration};
 
-use quorate_consensus::{
-    Addresses, Connector, Consensus, DnsQueries, Process, RaftLog, TargetRole, peer_routes, with_dns_service,
-    with_probe_service, with_timeline_service,
-};
+use quorate_consensus::{Addresses, Connector, Consensus, Process, RaftLog, TargetRole, peer_routes};
 use quorate_files::read_text;
 use quorate_model::{Clock, Epoch, Identity, MemberId, RunId};
+use quorate_peers::DnsQueries;
 use quorate_registry::{
     AccessPolicy, AdminToken, AuditLog, Dial, InstanceClient, LimitReports, Limits, Preparation, ProbeConfig,
     ProcessUsage, Registry, TaskPolicy, Tasks, Trust,
@@ -223,15 +221,15 @@ fn serve_peers(
         consensus.clone(),
         registry.join_handler(),
         registry.membership_handler(),
-        registry.renewal_handler(),
-        registry.propagation_handler(),
-        registry.caller_handler(),
     );
-    let (routes, dns_queries) = with_dns_service(routes, consensus);
-    let mut routes = with_probe_service(routes, consensus, registry.probe_handler());
-    if let Some(handler) = registry.timeline_handler() {
-        routes = with_timeline_service(routes, consensus, handler);
-    }
+    let handlers = quorate_peers::Handlers {
+        renewals: registry.renewal_handler(),
+        propagation: registry.propagation_handler(),
+        callers: registry.caller_handler(),
+        probes: registry.probe_handler(),
+        timeline: registry.timeline_handler(),
+    };
+    let (routes, dns_queries) = quorate_peers::add_services(routes, consensus, handlers);
     let incoming = listener::peer_connections(listener, tls.peer(), servers::PEER_CONNECTIONS_MAX, tasks.stopping());
     servers::serve_peers(routes, incoming, tasks);
     dns_queries

@@ -150,5 +150,6 @@ async fn join(
     }
     let applicant = identity::applicant(config, TargetRole::Voter, parts)?;
     let addresses: Vec<MemberAddress> = members.iter().map(|(address, _)| address.clone()).collect();
-    identity::request_to_join(&addresses, &applicant, &parts.connector).await
+    let joined = identity::request_to_join(&addresses, &applicant, &parts.connector).await?;
+    Ok(joined.map_err(|postponed| postponed.problems))
 }

@@ -57,6 +57,13 @@ pub(super) async fn determine_identity(
     Ok(identity)
 }
 
+/// No member has admitted this node yet.
+pub(super) struct Postponed {
+    pub(super) problems: String,
+    /// Whether the member that this node is to replace is running.
+    is_running: bool,
+}
+
 /// The join request of this node.
 pub(super) fn applicant(config: &Config, target_role: TargetRole, parts: &mut Parts) -> Result<Applicant, NodeError> {
     Ok(Applicant {
@@ -91,14 +98,17 @@ async fn join(
         };
         let joined = match target_role {
             Ok(role) => request_to_join(&addresses, &applicant(config, role, parts)?, &parts.connector).await?,
-            Err(problem) => Err(problem),
+            Err(problems) => Err(Postponed {
+                problems,
+                is_running: false,
+            }),
         };
-        let problems = match &joined {
+        let Postponed { problems, is_running } = match &joined {
             Ok(identity) => return Ok(*identity),
-            Err(problems) => problems,
+            Err(postponed) => postponed,
         };
         if let Some(replacement) = &mut replacement
-            && replacement.record_round(problems, parts.clock.now())
+            && replacement.record_round(*is_running, parts.clock.now())
         {
             if let Some(error) = replacement.give_up(problems, &parts.disk) {
                 return Err(error);
@@ -143,8 +153,9 @@ pub(super) async fn request_to_join(
     members: &[MemberAddress],
     applicant: &Applicant,
     connector: &Arc<dyn Connector>,
-) -> Result<Result<Identity, String>, NodeError> {
+) -> Result<Result<Identity, Postponed>, NodeError> {
     let mut problems = Vec::new();
+    let mut is_running = false;
     for address in members {
         match request_join(connector, address, applicant, JOIN_TIMEOUT).await {
             Ok(identity) => {
@@ -155,11 +166,13 @@ pub(super) async fn request_to_join(
                 return Err(NodeError::NotAdmitted(refused));
             }
             Err(error @ (PeerRequestError::Unreachable { .. } | PeerRequestError::Postponed { .. })) => {
+                is_running |= matches!(error, PeerRequestError::Postponed { is_running: true, .. });
                 problems.push(error.to_string());
             }
         }
     }
-    Ok(Err(problems.join("; ")))
+    let problems = problems.join("; ");
+    Ok(Err(Postponed { problems, is_running }))
 }
 
 /// The addresses that the node advertises.

@@ -202,7 +202,7 @@ impl<'a> Protocols<'a> {
         random: &mut (dyn Rng + Send),
     ) -> Result<(), NodeError> {
         let (tasks, gateway, hosts) = (&self.tasks.clients, self.gateway.clone(), self.hosts.clone());
-        let serving = quorate_dns::serve_peers(forwarded, gateway, tasks.clone(), hosts, StdRng::from_rng(random));
+        let serving = quorate_dns::serve_peers(forwarded, gateway, hosts, StdRng::from_rng(random));
         tasks.spawn("dns-peers", TaskPolicy::Expendable, serving);
         let (Some(settings), Some(sockets)) = (self.config.dns(), sockets) else {
             return Ok(());
@@ -212,12 +212,13 @@ impl<'a> Protocols<'a> {
         }
         let parts = quorate_dns::Parts {
             gateway: self.gateway_with_token("dns_token_file", settings.token_file())?,
-            tasks: tasks.clone(),
-            ttl: settings.ttl(),
-            datacenter: self.config.datacenter().to_owned(),
+            settings: quorate_dns::Settings {
+                ttl: settings.ttl(),
+                datacenter: self.config.datacenter().to_owned(),
+            },
             random: StdRng::from_rng(random),
         };
-        let dns = Dns::new(parts, self.hosts.clone(), self.registry);
+        let dns = Dns::new(parts, self.hosts.clone());
         let open_max = sockets.open_max();
         let (udp, connections) = sockets.split(tasks.stopping(), Arc::clone(self.registry.limit_reports()));
         // The node serves other clients without them.

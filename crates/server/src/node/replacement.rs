@@ -1,7 +1,6 @@
 //! Ends the attempt to replace a member that keeps running, which would otherwise succeed at its next restart.
 //!
-//! The joining node decides, so that the version of the leader does not matter. It records the decision in its data
-//! directory, because a supervisor may restart it.
+//! The joining node records the decision in its data directory, because a supervisor may restart it.
 
 use std::{future::pending, time::Duration};
 
@@ -14,9 +13,6 @@ const GIVE_UP_AFTER: Duration = Duration::from_secs(10);
 
 /// One round of requests can take all of that time if an address does not respond.
 const ROUNDS_MIN: u32 = 3;
-
-/// The phrases with which leaders postpone the replacement of a running member. Those of 0.4.0 send no code for it.
-const RUNNING_PHRASES: [&str; 2] = ["too short for a replacement", "so it is running"];
 
 /// An attempt to replace a member.
 pub(super) struct Replacement {
@@ -53,12 +49,11 @@ impl Replacement {
         })
     }
 
-    /// Records the `problems` of a round of join requests. Returns whether the node has to give up.
-    pub(super) fn record_round(&mut self, problems: &str, now: Duration) -> bool {
+    /// Records a round of join requests. Returns whether the node has to give up.
+    pub(super) fn record_round(&mut self, is_running: bool, now: Duration) -> bool {
         if self.rounds == 0 {
             self.since = now;
         }
-        let is_running = RUNNING_PHRASES.iter().any(|phrase| problems.contains(phrase));
         self.rounds = if is_running { self.rounds + 1 } else { 0 };
         self.rounds >= ROUNDS_MIN && now.saturating_sub(self.since) >= GIVE_UP_AFTER
     }
@@ -96,23 +91,23 @@ impl Replacement {
 mod tests {
     use super::*;
 
-    /// The second at which the node gives up, after rounds that end at these seconds with these problems.
-    fn gives_up_at(rounds: &[(u64, &str)]) -> Option<u64> {
+    /// The second at which the node gives up, after rounds that end at these seconds, each with whether the member was running.
+    fn gives_up_at(rounds: &[(u64, bool)]) -> Option<u64> {
         let mut replacement = Replacement {
             member: "2".to_owned(),
             rounds: 0,
             since: Duration::ZERO,
         };
-        rounds.iter().find_map(|(at, problems)| {
+        rounds.iter().find_map(|(at, is_running)| {
             replacement
-                .record_round(problems, Duration::from_secs(*at))
+                .record_round(*is_running, Duration::from_secs(*at))
                 .then_some(*at)
         })
     }
 
     #[test]
     fn node_gives_up_only_if_the_member_keeps_running() {
-        let (up, other) = (RUNNING_PHRASES[0], "there is no leader at present");
+        let (up, other) = (true, false);
         assert_eq!(gives_up_at(&[(50, up), (51, up), (59, up), (60, up)]), Some(60));
         assert_eq!(gives_up_at(&[(0, up), (20, up)]), None);
         assert_eq!(gives_up_at(&[(0, up), (1, other), (20, up), (21, up), (22, up)]), None);

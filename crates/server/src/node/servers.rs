@@ -15,9 +15,7 @@ use tokio::time::timeout;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::{service::Routes, transport::server::Connected as _};
 
-use crate::listener::{
-    Backlog, Connection, Connections, HalfClose, Incoming, LastRequest, Pauses, QueuedBody, ReadAhead, SendQueues,
-};
+use crate::listener::{Connection, Connections, HalfClose, Incoming, LastRequest, Pauses, QueuedBody, SendQueues};
 
 /// The limit of connections from peers: a few per member, and some for nodes that want to join.
 pub(super) const PEER_CONNECTIONS_MAX: usize = 1_024;
@@ -48,11 +46,18 @@ const HEAD_LEN_MAX: usize = 32 << 10;
 /// messages, and each takes about 1 KiB however short it is.
 const QUEUED_LEN_MAX: usize = 256;
 
+/// The flow-control window of a stream from a client: the data that waits here while its handler reads nothing.
+const STREAM_WINDOW: u32 = 256 << 10;
+
+/// The flow-control window of a connection from a client. The HTTP/2 library closes a connection on which more than one
+/// short message waits for each 512 bytes of it, so this leaves 8 for each stream.
+const CONNECTION_WINDOW: u32 = 4 << 20;
+
 /// The longest age of a surplus connection: enough for one response.
 const SURPLUS_AGE_MAX: Duration = Duration::from_secs(2);
 
 /// The flow-control window of a stream from a peer: several append requests, so that replication does not wait for a
-/// round trip. The defaults are sufficient for clients.
+/// round trip.
 const PEER_STREAM_WINDOW: u32 = 4 << 20;
 
 /// The flow-control window of a connection from a peer: that of several streams.
@@ -129,9 +134,9 @@ impl Server {
             .max_send_buf_size(QUEUED_LEN_MAX)
             .keep_alive_interval(KEEPALIVE_INTERVAL)
             .keep_alive_timeout(KEEPALIVE_TIMEOUT)
-            .max_pending_accept_reset_streams(RESETS_PENDING_MAX)
-            // The streams that this server resets would otherwise end a long-lived connection. `Backlog` limits them.
-            .max_local_error_reset_streams(None);
+            .initial_stream_window_size(STREAM_WINDOW)
+            .initial_connection_window_size(CONNECTION_WINDOW)
+            .max_pending_accept_reset_streams(RESETS_PENDING_MAX);
         Self {
             http,
             routers,
@@ -166,14 +171,12 @@ impl Server {
         let (last_request, pauses) = (LastRequest::default(), self.pauses.clone());
         let queue = self.queues.add(client.address().map(|address| address.ip()).into());
         let connection = HalfClose::new(connection, last_request.clone());
-        let (backlog, connection) = Backlog::observe(connection, Arc::clone(&queue));
-        let read_ahead = ReadAhead::new(Arc::clone(&queue));
         let service = service_fn(|mut request: Request<body::Incoming>| {
             let begun = last_request.begin(&request, &pauses);
             request.extensions_mut().insert(client.clone());
             // A connection of HTTP/1.1 has one response at a time.
             let queue = (request.version() == Version::HTTP_2).then(|| Arc::clone(&queue));
-            let response = router.respond(request.map(|body| read_ahead.body(body)));
+            let response = router.respond(request.map(axum::body::Body::new));
             begun
                 .then(|()| response)
                 .map_ok(|response| QueuedBody::wrap(response, queue))
@@ -189,7 +192,7 @@ impl Server {
         let served = tokio::select! {
             biased;
             () = queue.evicted() => return,
-            served = backlog.serve(served, &read_ahead) => served,
+            served = served => served,
         };
         if let Ok(Err(error)) = served {
             tracing::debug!(%error, "a connection has failed");

@@ -29,7 +29,7 @@ use super::{
 };
 use crate::{
     Peer,
-    targets::{DiskLoadTarget, RaftLoadTarget, leader_address, load},
+    targets::{leader_address, load},
 };
 
 /// How long servers may take until they answer. Those on a JVM are slow to start on a busy machine.
@@ -240,18 +240,9 @@ impl Cluster {
         self.preloaded
     }
 
-    /// Runs a load against the servers, or against the replacement in this process.
+    /// Runs a load against the servers.
     pub(super) async fn run_load(&self, plan: &LoadPlan) -> Result<LoadFigures, Error> {
-        match self.peer {
-            Peer::Quorate | Peer::QuorateSegments | Peer::Etcd | Peer::ZooKeeper | Peer::Consul | Peer::Echo => {
-                load(self.peer, plan).await
-            }
-            Peer::Disk => {
-                let disk = DiskLoadTarget::new(self.directory.join("appended"));
-                run_load(disk, plan.clone(), pending()).await
-            }
-            Peer::OpenRaft => run_load(RaftLoadTarget::start(self.members).await?, plan.clone(), pending()).await,
-        }
+        load(self.peer, plan).await
     }
 
     /// Returns the version of the servers, or an error unless all answer the calls that are measured.
@@ -260,11 +251,10 @@ impl Cluster {
             return fleet::version(self).await;
         }
         let workload = match self.peer {
-            Peer::Quorate | Peer::QuorateSegments | Peer::Etcd | Peer::ZooKeeper | Peer::Disk | Peer::OpenRaft => {
+            Peer::Quorate | Peer::QuorateSegments | Peer::Etcd | Peer::ZooKeeper => {
                 Workload::Register
             }
             Peer::Consul => Workload::RegisterPersistent,
-            Peer::Echo => Workload::Resolve,
         };
         let plan = LoadPlan {
             endpoints: self.addresses.clone(),
@@ -322,23 +312,9 @@ impl LaunchPlan {
             Peer::Etcd => Self::etcd(directory, *members, stage.is_secure()),
             Peer::ZooKeeper => Self::zookeeper(directory, *members),
             Peer::Consul => Self::consul(directory, *members),
-            Peer::Echo => Self::echo(),
-            Peer::Disk => Ok(Self::in_process(
-                "one file in this process, with an fdatasync after each append".to_owned(),
-            )),
-            Peer::OpenRaft => Ok(Self::in_process(format!(
-                "{members} nodes in this process, all in memory"
-            ))),
         }
     }
 
-    /// A product without servers.
-    fn in_process(setup: String) -> Self {
-        Self {
-            addresses: Vec::new(),
-            commands: vec![vec![setup]],
-        }
-    }
 
     /// Starts Quorate with its defaults: the first member bootstraps the cluster, and the others join it.
     fn quorate(plan: &ComparePlan, stage: Stage, storage_engine: &str, directory: &Path) -> io::Result<Self> {
@@ -457,23 +433,6 @@ impl LaunchPlan {
         })
     }
 
-    /// One server is enough: reads of the other products are measured at a single server, too.
-    fn echo() -> io::Result<Self> {
-        let address = free_ports(1)?
-            .into_iter()
-            .map(address)
-            .next()
-            .expect("one port was requested");
-        let arguments = [
-            env::current_exe()?.display().to_string(),
-            "echo".to_owned(),
-            address.to_string(),
-        ];
-        Ok(Self {
-            addresses: vec![address],
-            commands: vec![arguments.into()],
-        })
-    }
 }
 
 fn address(port: u16) -> MemberAddress {

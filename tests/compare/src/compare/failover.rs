@@ -53,7 +53,6 @@ pub(super) async fn measure(cluster: &Cluster, failure: Failure) -> Result<Windo
         Peer::Etcd => failover.write_gap(EtcdLoadTarget::new(&load, &name)?).await,
         Peer::ZooKeeper => failover.write_gap(ZooKeeperLoadTarget::new(&load, &name)).await,
         Peer::Consul => failover.write_gap(ConsulLoadTarget::new(&load, &name)).await,
-        Peer::Echo | Peer::Disk | Peer::OpenRaft => Err(peer.unsupported()),
     };
     gap.map(WindowResult::from)
 }

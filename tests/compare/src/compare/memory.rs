@@ -35,7 +35,7 @@ pub(super) async fn fill(cluster: &Cluster, leases: usize) -> Result<(), Error> 
             register(&QuorateCluster::new(addresses).map_err(Error::Target)?, leases).await
         }
         Peer::Etcd => register(&EtcdCluster::new(addresses).map_err(Error::Target)?, leases).await,
-        Peer::ZooKeeper | Peer::Consul | Peer::Echo | Peer::Disk | Peer::OpenRaft => return Err(peer.unsupported()),
+        Peer::ZooKeeper | Peer::Consul => return Err(peer.unsupported()),
     };
     filled.map_err(Error::Target)
 }

@@ -60,7 +60,6 @@ pub(super) async fn preload(
         Peer::Etcd => register(EtcdLoadTarget::new(&plan, NAME)?, calls).await,
         Peer::ZooKeeper => register(ZooKeeperLoadTarget::new(&plan, NAME), calls).await,
         Peer::Consul => register(ConsulLoadTarget::new(&plan, NAME), calls).await,
-        Peer::Echo | Peer::Disk | Peer::OpenRaft => Err(peer.unsupported()),
     }
 }
 

@@ -40,7 +40,7 @@ pub(super) async fn measure(cluster: &mut Cluster, instances: u64, written: Writ
             let target = |plan: &LoadPlan, name: &str| Ok(ZooKeeperLoadTarget::new(plan, name));
             time_until_served(cluster, instances, written, target).await
         }
-        Peer::Consul | Peer::Echo | Peer::Disk | Peer::OpenRaft => Err(peer.unsupported()),
+        Peer::Consul => Err(peer.unsupported()),
     };
     elapsed.map(WindowResult::from)
 }

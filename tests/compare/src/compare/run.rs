@@ -122,7 +122,7 @@ async fn start(plan: &ComparePlan, stage: Stage, peer: Peer, progress: &impl Fn(
     let firewall = stage.is_partial().then(|| Firewall::new(plan.members)).transpose()?;
     let mut cluster = Cluster::start(peer, plan, stage, firewall).await?;
     // A restart stage registers its instances at a time of its choice.
-    if plan.loaded > 0 && peer.is_registry() && !matches!(stage.measurement(), Measurement::Restart(_)) {
+    if plan.loaded > 0 && !matches!(stage.measurement(), Measurement::Restart(_)) {
         progress(format!("registering {} instances with {}", plan.loaded, peer.name()));
         let preload = preload::preload(peer, cluster.addresses(), Workload::RegisterBatch, plan.loaded).await?;
         cluster.keep_preload(preload);

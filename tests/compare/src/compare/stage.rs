@@ -15,7 +15,6 @@ const RESTARTED_WITH_MAX: u64 = 100_000;
 
 const REGISTRIES: &[Peer] = &[Peer::Quorate, Peer::Etcd, Peer::ZooKeeper];
 const WITH_CONSUL: &[Peer] = &[Peer::Quorate, Peer::Etcd, Peer::ZooKeeper, Peer::Consul];
-const WITH_ECHO: &[Peer] = &[Peer::Quorate, Peer::Etcd, Peer::ZooKeeper, Peer::Consul, Peer::Echo];
 const ALL_REGISTRIES: &[Peer] = &[
     Peer::Quorate,
     Peer::QuorateSegments,
@@ -24,21 +23,6 @@ const ALL_REGISTRIES: &[Peer] = &[
     Peer::Consul,
 ];
 const WITH_SEGMENTS: &[Peer] = &[Peer::Quorate, Peer::QuorateSegments, Peer::Etcd, Peer::ZooKeeper];
-const WITH_RAFT: &[Peer] = &[
-    Peer::Quorate,
-    Peer::QuorateSegments,
-    Peer::Etcd,
-    Peer::ZooKeeper,
-    Peer::OpenRaft,
-];
-const WITH_RAFT_AND_DISK: &[Peer] = &[
-    Peer::Quorate,
-    Peer::QuorateSegments,
-    Peer::Etcd,
-    Peer::ZooKeeper,
-    Peer::Disk,
-    Peer::OpenRaft,
-];
 const WITH_LEASES: &[Peer] = &[Peer::Quorate, Peer::Etcd];
 const WITH_KEYS: &[Peer] = &[Peer::Quorate, Peer::QuorateSegments, Peer::Etcd];
 
@@ -155,9 +139,9 @@ pub(crate) enum Unit {
 
 /// All stages, in the order of measurement.
 const TABLE: &[Entry] = &[
-    writing("register-1", Workload::Register, 1, WITH_RAFT_AND_DISK),
-    writing("register-64", Workload::Register, 64, WITH_RAFT),
-    writing("register-256", Workload::Register, 256, WITH_RAFT),
+    writing("register-1", Workload::Register, 1, WITH_SEGMENTS),
+    writing("register-64", Workload::Register, 64, WITH_SEGMENTS),
+    writing("register-256", Workload::Register, 256, WITH_SEGMENTS),
     writing(
         "register-persistent-64",
         Workload::RegisterPersistent,
@@ -173,15 +157,15 @@ const TABLE: &[Entry] = &[
     writing("register-batch", Workload::RegisterBatch, 16, WITH_SEGMENTS),
     writing("reregister-64", Workload::Reregister, 64, REGISTRIES),
     writing("deregister-64", Workload::Deregister, 64, WITH_CONSUL),
-    reading("resolve-10", Workload::Resolve, 10, WITH_ECHO),
-    reading("resolve-100", Workload::Resolve, 100, WITH_ECHO),
+    reading("resolve-10", Workload::Resolve, 10, WITH_CONSUL),
+    reading("resolve-100", Workload::Resolve, 100, WITH_CONSUL),
     reading(
         "resolve-linearizable-10",
         Workload::ResolveLinearizable,
         10,
         WITH_CONSUL,
     ),
-    reading("pick", Workload::Pick, 10, &[Peer::Quorate, Peer::Echo]),
+    reading("pick", Workload::Pick, 10, &[Peer::Quorate]),
     Entry {
         name: "mixed",
         work: Measurement::Calls {

@@ -81,7 +81,7 @@ impl KeyStore {
         let product = match peer {
             Peer::Quorate | Peer::QuorateSegments => Product::Quorate,
             Peer::Etcd => Product::Etcd,
-            Peer::ZooKeeper | Peer::Consul | Peer::Echo | Peer::Disk | Peer::OpenRaft => return Err(peer.unsupported()),
+            Peer::ZooKeeper | Peer::Consul => return Err(peer.unsupported()),
         };
         Ok(Self {
             product,

@@ -16,7 +16,7 @@ use crate::run;
 const ZOOKEEPER: &str = "/usr/share/java/zookeeper.jar";
 
 async fn compare(directory: &TempDir, flags: &[&str]) -> Finished {
-    compare_all("quorate,echo", directory, flags).await
+    compare_all("quorate,etcd", directory, flags).await
 }
 
 async fn compare_all(peers: &str, directory: &TempDir, flags: &[&str]) -> Finished {
@@ -88,13 +88,13 @@ fn rows(finished: &Finished) -> Vec<Value> {
 async fn continued_run_keeps_its_results_and_measures_the_rest() {
     let directory = TempDir::with_prefix("quorate-test-").expect("a temporary directory");
     let first = rows(&compare(&directory, &["--stages=resolve-10", "--repeats=1"]).await);
-    let [own, echo] = &first[..] else {
+    let [own, etcd] = &first[..] else {
         panic!("expected two rows: {first:?}");
     };
-    assert_eq!((&own["peer"], &echo["peer"]), (&"quorate".into(), &"echo".into()));
-    let ratio = own["value"].as_f64().unwrap_or_default() / echo["value"].as_f64().unwrap_or_default();
+    assert_eq!((&own["peer"], &etcd["peer"]), (&"quorate".into(), &"etcd".into()));
+    let ratio = own["value"].as_f64().unwrap_or_default() / etcd["value"].as_f64().unwrap_or_default();
     assert!(
-        echo["ratio"]
+        etcd["ratio"]
             .as_f64()
             .is_some_and(|reported| (reported - ratio).abs() < 0.01),
         "{first:?}"
@@ -112,7 +112,7 @@ async fn continued_run_keeps_its_results_and_measures_the_rest() {
     let runs: Vec<_> = more.iter().map(|row| (&row["stage"], &row["runs"])).collect();
     let two = Value::from(2);
     let (resolve, failover) = (Value::from("resolve-10"), Value::from("failover"));
-    assert_eq!(runs, [(&resolve, &two), (&resolve, &two), (&failover, &two)]);
+    assert_eq!(runs, [(&resolve, &two), (&resolve, &two), (&failover, &two), (&failover, &two)]);
     let of_round = |round| figure(&more[0]["windows"][round]["value"]) / figure(&more[1]["windows"][round]["value"]);
     let [a, b] = [0, 1].map(of_round);
     for (end, expected) in [a.min(b), a.max(b)].into_iter().enumerate() {
@@ -218,20 +218,6 @@ async fn restart_and_catch_up_of_a_killed_member_are_measured() {
     }
 }
 
-#[tokio::test]
-async fn disk_and_raft_library_are_measured_beside_registrations() {
-    let directory = TempDir::with_prefix("quorate-test-").expect("a temporary directory");
-    let flags = ["--stages=register-1,register-64", "--repeats=1"];
-    let rows = rows(&compare_all("quorate,disk,openraft", &directory, &flags).await);
-    let expected = [
-        ("register-1", "quorate"),
-        ("register-1", "disk"),
-        ("register-1", "openraft"),
-        ("register-64", "quorate"),
-        ("register-64", "openraft"),
-    ];
-    assert_eq!(stages_and_peers(&rows), expected, "{rows:?}");
-}
 
 #[tokio::test]
 async fn clusters_have_the_requested_number_of_members() {
@@ -316,49 +302,6 @@ fn window(stage: &str, peer: &str, more: &str, value: f64) -> String {
     ) + "\n"
 }
 
-#[tokio::test]
-async fn results_of_several_runs_are_plotted_by_cluster_size() {
-    let directory = TempDir::with_prefix("quorate-test-").expect("a temporary directory");
-    let run = |name: &str, windows: &[String]| {
-        let run = directory.path().join(name);
-        std::fs::create_dir(&run).expect("the directory is writable");
-        std::fs::write(run.join("windows.jsonl"), windows.concat()).expect("the directory is writable");
-        run.display().to_string()
-    };
-    // Older runs did not record the number of members, and had three.
-    let few = ["quorate", "etcd"].map(|peer| window("register-64", peer, r#""loaded":1000"#, 9_000.0));
-    let many = ["quorate", "etcd"].map(|peer| window("register-64", peer, r#""members":3,"loaded":100000"#, 8_000.0));
-    let of_five = [window(
-        "register-64",
-        "quorate",
-        r#""members":5,"loaded":1000"#,
-        7_000.0,
-    )];
-    let runs = [run("few", &few), run("many", &many), run("of-five", &of_five)];
-    let into = directory.path().join("plots");
-    let into_flag = format!("--into={}", into.display());
-    let plot = async |runs: &[&str]| crate::run(&[&["plot", &into_flag], runs].concat()).await;
-
-    let drawn = plot(&[&runs[0], &runs[1], &runs[2]]).await;
-    assert_eq!(drawn.code(), Some(0), "{drawn:#?}");
-    let read = |name: &str| std::fs::read_to_string(into.join(name)).unwrap_or_default();
-    for (name, words) in [
-        (
-            "instances.svg",
-            &["register-64, per second", "quorate", "etcd", "1 k", "100 k"][..],
-        ),
-        ("members.svg", &["register-64, per second", "quorate", "3", "5"]),
-    ] {
-        assert!(drawn.stdout.contains(name), "{drawn:#?}");
-        let missing: Vec<_> = words.iter().filter(|word| !read(name).contains(**word)).collect();
-        assert!(missing.is_empty(), "{name} lacks {missing:?}");
-    }
-    assert!(!into.join("watchers.svg").exists());
-
-    let alone = plot(&[&runs[0]]).await;
-    assert_eq!(alone.code(), Some(2), "{alone:#?}");
-    alone.assert_stderr_line(&["nothing to plot", "--loaded"]);
-}
 
 #[tokio::test]
 async fn directory_with_other_files_is_rejected_and_left_alone() {

@@ -33,10 +33,15 @@ pub(super) fn format(entries: &[Arc<KeyEntry>]) -> Vec<u8> {
 }
 
 pub(super) fn parse(bytes: &[u8]) -> Result<Vec<Imported>, String> {
-    let utf_16 = decode_utf_16(bytes)?;
-    let text = quorate_files::decode_text(utf_16.as_ref().map_or(bytes, String::as_bytes));
-    let elements: Vec<Element> = serde_json::from_str(text.map_err(|error| error.to_string())?)
-        .map_err(|error| format!("{error}; expected a list of keys, such as {EXAMPLE}"))?;
+    let text = match bytes {
+        // Windows PowerShell writes redirected output in this way.
+        [0xFF, 0xFE, rest @ ..] => String::from_utf16le(rest).map_err(|_| "it is not valid UTF-16")?,
+        _ => quorate_files::decode_text(bytes)
+            .map_err(|error| error.to_string())?
+            .to_owned(),
+    };
+    let elements: Vec<Element> =
+        serde_json::from_str(&text).map_err(|error| format!("{error}; expected a list of keys, such as {EXAMPLE}"))?;
     elements.into_iter().map(decode).collect()
 }
 
@@ -50,19 +55,6 @@ fn decode(Element { key, flags, value }: Element) -> Result<Imported, String> {
         name: key,
         flags: flags.unwrap_or_default(),
     })
-}
-
-/// Decodes the text if it is UTF-16, as Windows PowerShell writes redirected output. JSON begins with ASCII.
-fn decode_utf_16(bytes: &[u8]) -> Result<Option<String>, String> {
-    let unit = match bytes {
-        [0xFF, 0xFE, ..] | [1..=127, 0, ..] => u16::from_le_bytes,
-        [0xFE, 0xFF, ..] | [0, 1..=127, ..] => u16::from_be_bytes,
-        _ => return Ok(None),
-    };
-    let (pairs, rest) = bytes.as_chunks::<2>();
-    let text: Result<String, _> = char::decode_utf16(pairs.iter().copied().map(unit)).collect();
-    let text = text.ok().filter(|_| rest.is_empty());
-    text.map(Some).ok_or_else(|| "it is not valid UTF-16".to_owned())
 }
 
 #[cfg(test)]
@@ -79,12 +71,10 @@ mod tests {
             value: Value::new(value).unwrap(),
             flags,
         });
-        for text in [text.to_owned(), format!("\u{feff}{text}")] {
-            let little: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
-            let big: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
-            for bytes in [text.as_bytes(), &little, &big] {
-                assert_eq!(parse(bytes).unwrap(), expected, "{bytes:?}");
-            }
+        let marked = format!("\u{feff}{text}");
+        let utf_16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in [text.as_bytes(), marked.as_bytes(), &utf_16] {
+            assert_eq!(parse(bytes).unwrap(), expected, "{bytes:?}");
         }
     }
 

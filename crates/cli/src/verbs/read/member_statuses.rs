@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use quorate_client::Reason;
 use quorate_client::{ClusterResponse, Error, Status};
 use quorate_model::MemberAddress;
 use tokio::{task::JoinSet, time::Instant};
 
+use crate::output::NoStatus;
 use crate::{failure::Failure, output::MemberStatuses, verbs::Context};
 
 /// The timeout of each request. A member that is down delays the command by this time.
@@ -41,7 +43,7 @@ pub(in crate::verbs) async fn all_statuses(context: &Context) -> Result<(Report,
             Some(Ok((_, Ok(report)))) if report.header.cluster_id == first.header.cluster_id => all.add(report),
             Some(Ok((address, Ok(report)))) => {
                 let cause = format!("{address} belongs to cluster {}", report.header.cluster_id);
-                all.errors.push((address, cause));
+                all.errors.push((address, NoStatus::wrong_address(cause)));
             }
             Some(Ok((address, Err(error)))) => all.errors.push((address, cause(&error))),
             // Only a panic ends a task otherwise.
@@ -52,12 +54,20 @@ pub(in crate::verbs) async fn all_statuses(context: &Context) -> Result<(Report,
     Ok((first, all))
 }
 
-/// The error of the last attempt, without the summary before it.
-fn cause(error: &Error) -> String {
-    if let Error::Unavailable { message, .. } | Error::Deadline { message } = error {
-        return message.clone();
-    }
-    error.to_string()
+fn cause(error: &Error) -> NoStatus {
+    let summary = match error.reason() {
+        Some(Reason::NotReady) => "starting",
+        Some(Reason::TlsRequired) => "TLS error",
+        _ if matches!(error, Error::WrongCluster { .. }) => "wrong address",
+        _ => "no response",
+    };
+    // The error of the last attempt, without the summary before it.
+    let problem = if let Error::Unavailable { message, .. } | Error::Deadline { message } = error {
+        message.clone()
+    } else {
+        error.to_string()
+    };
+    NoStatus { summary, problem }
 }
 
 // === impl StatusRequests ===

@@ -33,9 +33,6 @@ const ENDED_AFTER: Duration = Duration::from_secs(15);
 /// a lease with the default TTL.
 const CLIENTS_MOVE_WITHIN: Duration = Duration::from_secs(5);
 
-/// The ticks whose commit index is remembered: a minute.
-const BACKLOG_TICKS_MAX: usize = 600;
-
 /// Measures for how long a value has not changed. It counts ticks, so that a pause of the process does not count.
 #[derive(Debug, Default)]
 struct Stopwatch {
@@ -43,10 +40,6 @@ struct Stopwatch {
     first: Option<(u64, Instant)>,
     time: Duration,
 }
-
-/// The commit index at each tick, until that index is applied.
-#[derive(Debug, Default)]
-struct ApplyBacklog(VecDeque<(u64, Instant)>);
 
 /// Observes the writer of the log.
 #[derive(Debug, Default)]
@@ -137,11 +130,6 @@ impl Consensus {
         self.topology().fitness(self.identity.member_id).is_outpaced()
     }
 
-    /// Follows whether the state machine of a voter falls behind those of the other voters.
-    pub fn watch_late_voters(&self) -> watch::Receiver<bool> {
-        self.health.has_late_voter.subscribe()
-    }
-
     /// Whether this member has heard from `member` within the last seconds, directly or through another member.
     pub fn hears(&self, member: MemberId) -> bool {
         member == self.identity.member_id || self.health.report_of(member).is_some()
@@ -193,18 +181,12 @@ impl Consensus {
     /// Updates the report and the conclusions of this member. Never returns.
     pub(super) async fn monitor(&self) {
         let (mut disk, mut commit, mut campaigns) = (DiskMonitor::default(), Stopwatch::default(), Campaigns::new());
-        let (own, mut backlog) = (self.identity.member_id, ApplyBacklog::default());
+        let own = self.identity.member_id;
         loop {
-            let committed = self
-                .metrics()
-                .borrow_watched()
-                .local_committed
-                .map_or(0, |last| last.index);
             let leader = self.active_leader();
             let due_at = self.health.tick(Report {
                 leader,
                 commit_wait: commit.tick(self.first_uncommitted()),
-                apply_wait: backlog.tick(committed, self.view().applied().get()),
                 ..disk.tick(&self.log, leader.is_some())
             });
             self.observe_replication();
@@ -215,7 +197,6 @@ impl Consensus {
                 .lossy
                 .set(topology.fitness(own).quorum_link == LinkState::Lossy);
             self.health.read_only.set(topology.is_read_only());
-            self.health.has_late_voter.send_replace(topology.has_late_voter());
             campaigns.tick(self, &topology);
             self.step_down_if_replaced(&topology);
             sleep_until(due_at).await;
@@ -319,18 +300,6 @@ impl Stopwatch {
     }
 }
 
-// === impl ApplyBacklog ===
-
-impl ApplyBacklog {
-    /// Returns for how long the oldest committed entry has been waiting to be applied.
-    fn tick(&mut self, committed: u64, applied: u64) -> Duration {
-        self.0.truncate(BACKLOG_TICKS_MAX - 1);
-        self.0.push_front((committed, Instant::now()));
-        self.0.retain(|(index, _)| *index > applied);
-        self.0.back().map_or(Duration::ZERO, |(_, since)| since.elapsed())
-    }
-}
-
 // === impl DiskMonitor ===
 
 impl DiskMonitor {
@@ -355,15 +324,6 @@ impl DiskMonitor {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn backlog_is_as_old_as_its_oldest_entry() {
-        let mut backlog = ApplyBacklog::default();
-        for (committed, applied, ticks) in [(10, 5, 0), (20, 8, 1), (30, 9, 2), (40, 25, 1), (40, 40, 0)] {
-            assert_eq!(backlog.tick(committed, applied), TICK * ticks);
-            sleep(TICK).await;
-        }
-    }
 
     #[tokio::test(start_paused = true)]
     async fn stopwatch_counts_neither_short_ticks_nor_pauses() {

@@ -299,17 +299,3 @@ proptest! {
         prop_assert_eq!(works(*leaders.last().unwrap()), (1..=5).map(id).any(works));
     }
 }
-
-#[test]
-fn voter_is_late_only_if_it_is_behind_another_voter_and_its_disk_works() {
-    let mut topology = cluster(3, Good, &[]);
-    topology.reports.entry(id(4)).or_default().apply_wait = SECOND;
-    assert!(!topology.has_late_voter(), "a learner does not count");
-    for (member, is_late) in [(3, true), (2, true), (1, false)] {
-        report(&mut topology, member).apply_wait = SECOND;
-        assert_eq!(topology.has_late_voter(), is_late, "member {member}");
-    }
-    let hanging = report(&mut topology, 3);
-    (hanging.apply_wait, hanging.disk_wait) = (2 * SECOND, 2 * SECOND);
-    assert!(!topology.has_late_voter());
-}

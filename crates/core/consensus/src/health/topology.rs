@@ -19,9 +19,6 @@ pub(crate) const SYNCS_PER_WRITE_MAX: u32 = 4;
 /// A commit is stalled after this time beyond what the disks need: several retransmissions of TCP.
 const COMMIT_STALLED_AFTER: Duration = Duration::from_secs(3);
 
-/// A voter applies late from this delay behind the fastest voter on: more than the error of a report.
-const APPLIES_LATE_AFTER: Duration = Duration::from_millis(200);
-
 /// The observations of one member.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Report {
@@ -37,8 +34,6 @@ pub(crate) struct Report {
     pub(crate) leader: Option<LeaderId>,
     /// For how long it has had entries as the leader without committing any.
     pub(crate) commit_wait: Duration,
-    /// For how long its oldest committed entry has been waiting for its state machine.
-    pub(crate) apply_wait: Duration,
     pub(crate) space: DiskSpace,
 }
 
@@ -121,17 +116,6 @@ impl Fitness {
 // === impl Topology ===
 
 impl Topology {
-    /// Whether the state machine of a voter falls behind. A voter that waits for its disk does not count, because
-    /// cheaper entries would not help it.
-    pub(crate) fn has_late_voter(&self) -> bool {
-        let reports = self.voters.voters().into_iter().filter_map(|id| self.reports.get(&id));
-        let waits: Vec<_> = reports
-            .filter(|it| it.sync() < SLOW_SYNC)
-            .map(|it| it.apply_wait)
-            .collect();
-        (waits.iter().min().zip(waits.iter().max())).is_some_and(|(least, most)| *most >= *least + APPLIES_LATE_AFTER)
-    }
-
     /// The state of the connections that `from` opens to `to`. Unknown counts as good.
     pub(crate) fn outgoing(&self, from: MemberId, to: MemberId) -> LinkState {
         let reported = self.reports.get(&from).and_then(|report| report.links.get(&to));

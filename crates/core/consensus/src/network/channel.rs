@@ -84,7 +84,7 @@ pub(crate) fn is_postponed(status: &tonic::Status) -> bool {
 }
 
 /// Returns the message of the innermost cause, which is the specific one.
-pub(crate) fn describe(status: &tonic::Status) -> String {
+pub fn describe(status: &tonic::Status) -> String {
     let mut cause: Option<&(dyn Error + 'static)> = status.source();
     let mut message = status.message().to_owned();
     while let Some(error) = cause {

@@ -24,12 +24,11 @@ use crate::{
     type_config::{Applied, MemberInfo, RaftPosition, TargetRole},
 };
 
-type CallersClient = pb::callers_client::CallersClient<IdentifiedChannel>;
 pub(super) type ForwardClient = pb::forward_client::ForwardClient<IdentifiedChannel>;
 type MembersClient = pb::members_client::MembersClient<IdentifiedChannel>;
-type ProbesClient = pb::probes_client::ProbesClient<IdentifiedChannel>;
-type PropagationClient = pb::propagation_client::PropagationClient<IdentifiedChannel>;
-type RenewalsClient = pb::renewals_client::RenewalsClient<IdentifiedChannel>;
+
+/// The details of the status for [`JoinError::Running`](super::JoinError::Running).
+pub(super) const RUNNING: &[u8] = b"running";
 
 /// Connections to the peers for requests of clients, separate from those of raft.
 ///
@@ -46,25 +45,17 @@ pub(crate) struct PeerChannels {
 
 /// The purpose of a connection: urgent requests do not wait behind large ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum ChannelPurpose {
-    /// Writes, reads, membership changes, and queries for propagation and callers.
+pub enum ChannelPurpose {
+    /// Writes, reads, membership changes, and other short requests.
     Requests,
-    /// Probes of instances, which may last for their whole timeout.
-    Probes,
-    /// Renewals of leases.
-    Renewals,
     /// Pings of the leader.
     Pings,
     /// Short tests of the link.
     ShortTests,
     /// Long tests of the link. A lost packet holds up all later data of its connection.
     LongTests,
-    /// Pages of the timeline, which are large and not urgent.
-    Timeline,
-    /// DNS queries, whose number clients determine.
-    Dns,
-    /// DNS queries with long responses, which would delay the short responses.
-    LongDns,
+    /// The requests of one service of the application.
+    Service(&'static str),
 }
 
 /// Whether a node is a member of the cluster, as far as this member knows.
@@ -103,6 +94,8 @@ pub enum PeerRequestError {
         address: MemberAddress,
         /// Reason of the node.
         problem: String,
+        /// Whether the reason is that the member to be replaced is running.
+        is_running: bool,
     },
     /// The member rejected the request.
     #[error("{address} rejected the request: {problem}")]
@@ -213,32 +206,11 @@ impl PeerChannels {
         MembersClient::new(self.identified(target, ChannelPurpose::Requests, info))
     }
 
-    pub(super) fn probes_client(&self, target: u64, info: &MemberInfo) -> ProbesClient {
-        ProbesClient::new(self.identified(target, ChannelPurpose::Probes, info))
-    }
-
-    pub(super) fn propagation_client(&self, target: u64, info: &MemberInfo) -> PropagationClient {
-        PropagationClient::new(self.identified(target, ChannelPurpose::Requests, info))
-            .max_decoding_message_size(MESSAGE_LEN_MAX)
-            .max_encoding_message_size(MESSAGE_LEN_MAX)
-    }
-
-    pub(super) fn callers_client(&self, target: u64, info: &MemberInfo) -> CallersClient {
-        CallersClient::new(self.identified(target, ChannelPurpose::Requests, info))
-            .max_decoding_message_size(MESSAGE_LEN_MAX)
-    }
-
-    pub(super) fn renewals_client(&self, target: u64, info: &MemberInfo) -> RenewalsClient {
-        RenewalsClient::new(self.identified(target, ChannelPurpose::Renewals, info))
-            .max_decoding_message_size(MESSAGE_LEN_MAX)
-            .max_encoding_message_size(MESSAGE_LEN_MAX)
-    }
-
     pub(super) fn ping_client(&self, target: u64, info: &MemberInfo) -> RaftClient {
         RaftClient::new(self.identified(target, ChannelPurpose::Pings, info))
     }
 
-    pub(super) fn identified(&self, target: u64, purpose: ChannelPurpose, info: &MemberInfo) -> IdentifiedChannel {
+    pub(crate) fn identified(&self, target: u64, purpose: ChannelPurpose, info: &MemberInfo) -> IdentifiedChannel {
         let identity = AttachIdentity::new(self.sender.clone(), target);
         IdentifiedChannel::new(self.channel(target, purpose, &info.peer_address), identity)
     }
@@ -275,7 +247,6 @@ fn propose_result(proposed: pb::Proposed) -> Result<Applied, ProposeError> {
             Ok(Applied {
                 revision: Revision::new(applied.revision),
                 outcome,
-                apply_time: Duration::from_micros(applied.apply_time_us.into()),
             })
         }
         Result::NotLeader(hint) => Err(ProposeError::NotLeader(leader_hint(&hint))),
@@ -286,7 +257,8 @@ fn propose_result(proposed: pb::Proposed) -> Result<Applied, ProposeError> {
     }
 }
 
-pub(super) fn leader_hint(hint: &pb::NotLeader) -> Option<MemberId> {
+/// The leader that a member has named.
+pub fn leader_hint(hint: &pb::NotLeader) -> Option<MemberId> {
     hint.leader_id.and_then(|id| id.try_into().ok())
 }
 
@@ -357,6 +329,7 @@ pub(super) async fn send_request<T>(
             return PeerRequestError::Postponed {
                 address: address.clone(),
                 problem: status.message().to_owned(),
+                is_running: status.details() == RUNNING,
             };
         }
         unreachable(channel::describe(&status))
@@ -426,11 +399,7 @@ mod tests {
         let outcomes = [Outcome::Bootstrapped, Outcome::MemberAllocated(MemberId::FIRST)];
         let applied = (any::<u64>(), proptest::sample::select(outcomes.to_vec())).prop_map(|(revision, outcome)| {
             let outcome = outcome.encode().unwrap();
-            let result = Some(Result::Applied(Applied {
-                outcome,
-                revision,
-                apply_time_us: 20,
-            }));
+            let result = Some(Result::Applied(Applied { outcome, revision }));
             pb::Proposed { result }.encode_to_vec()
         });
         Fuzz::new("propose_result", applied).decodes(|bytes| {

@@ -39,7 +39,7 @@ pub(crate) struct SenderInfo {
 
 /// Interceptor that adds the identity and address of the sender, and the target, to every request.
 #[derive(Debug, Clone)]
-pub(crate) struct AttachIdentity {
+pub struct AttachIdentity {
     sender: SenderInfo,
     target: u64,
 }
@@ -51,11 +51,11 @@ pub(crate) struct AttachIdentity {
 pub(crate) struct SenderAddresses(Arc<Mutex<BTreeMap<MemberId, String>>>);
 
 /// A channel that adds the identity of the sender to every request.
-pub(crate) type IdentifiedChannel = InterceptedService<Channel, AttachIdentity>;
+pub type IdentifiedChannel = InterceptedService<Channel, AttachIdentity>;
 
 /// Interceptor that rejects requests from another cluster or for another member.
 #[derive(Debug, Clone)]
-pub(crate) struct CheckIdentity {
+pub struct CheckIdentity {
     identity: Identity,
     addresses: SenderAddresses,
     /// Problems that were logged already: a misconfigured node calls ten times a second.

@@ -238,7 +238,6 @@ fn report_to_wire((id, report): (&MemberId, &Report)) -> pb::HealthReport {
         leader_id: report.leader.map_or(0, |leader| leader.node_id),
         leader_term: report.leader.map_or(0, |leader| leader.term),
         commit_wait_ms: to_ms(report.commit_wait),
-        apply_wait_ms: to_ms(report.apply_wait),
         free_disk_bytes: report.space.free_bytes,
         disk_shortage: shortage.into(),
     }
@@ -272,7 +271,6 @@ fn report_from_wire(report: pb::HealthReport) -> Option<(MemberId, Report)> {
         disk_wait: from_ms(report.disk_wait_ms),
         leader: (node_id > 0).then_some(LeaderId { term, node_id }),
         commit_wait: from_ms(report.commit_wait_ms),
-        apply_wait: from_ms(report.apply_wait_ms),
         space,
     };
     Some((member_id(Some(report.member_id))?, parsed))
@@ -305,13 +303,13 @@ mod tests {
         ]);
         let reports = (
             prop::collection::btree_map(ids(), states, 0..5),
-            any::<[u32; 5]>(),
+            any::<[u32; 4]>(),
             1..9_u64,
             any::<Option<u64>>(),
             prop::option::of(prop::sample::select(&[Shortage::Bytes, Shortage::Inodes])),
         );
         let reports = reports.prop_map(|(links, times, term, free_bytes, shortage)| {
-            let [age, last_sync, disk_wait, commit_wait, apply_wait] = times.map(from_ms);
+            let [age, last_sync, disk_wait, commit_wait] = times.map(from_ms);
             let leader = Some(LeaderId { term, node_id: 2 });
             Report {
                 age,
@@ -320,7 +318,6 @@ mod tests {
                 disk_wait,
                 leader,
                 commit_wait,
-                apply_wait,
                 space: DiskSpace { free_bytes, shortage },
             }
         });

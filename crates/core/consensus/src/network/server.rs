@@ -11,23 +11,21 @@ use quorate_model::{FeatureLevel, JoinNonce, MemberId};
 use quorate_proto::peer as pb;
 use tokio::{sync::Semaphore, time::timeout};
 use tonic::{
-    Request, Response, Status, Streaming,
+    Code, Request, Response, Status, Streaming,
     metadata::MetadataValue,
     service::{Routes, interceptor::InterceptedService},
 };
 
 use super::{
     Applicant, MESSAGE_LEN_MAX, MembershipHandler,
-    callers::{CallerHandler, CallersService},
     commit_notices::{self, ReceivedRequests},
+    forward::RUNNING,
     heartbeat_responder,
     identify::report_to_wire,
     identity::{self, CheckIdentity},
     links::LinksService,
     members::{self, MembersService},
-    propagation::{PropagationHandler, PropagationService},
     recall::add_acknowledged,
-    renewals::{RenewalHandler, RenewalsService},
     wire,
 };
 use crate::{
@@ -58,26 +56,21 @@ pub enum JoinError {
     /// A temporary failure: the applicant retries.
     #[error("{0}")]
     Retry(String),
+    /// The member that the applicant is to replace is running. The applicant gives up if that lasts.
+    #[error("{0}")]
+    Running(String),
     /// A permanent failure: an operator has to correct the reason.
     #[error("{0}")]
     Refused(String),
 }
 
 /// Returns the gRPC services for peers, to be served at the peer address.
-pub fn peer_routes(
-    consensus: Consensus,
-    joining: Arc<dyn JoinHandler>,
-    members: Arc<dyn MembershipHandler>,
-    renewals: Arc<dyn RenewalHandler>,
-    propagating: Arc<dyn PropagationHandler>,
-    callers: Arc<dyn CallerHandler>,
-) -> Routes {
+pub fn peer_routes(consensus: Consensus, joining: Arc<dyn JoinHandler>, members: Arc<dyn MembershipHandler>) -> Routes {
     use pb::{
-        callers_server::CallersServer, forward_server::ForwardServer, joining_server::JoiningServer,
-        members_server::MembersServer, propagation_server::PropagationServer, raft_server::RaftServer,
-        renewals_server::RenewalsServer,
+        forward_server::ForwardServer, joining_server::JoiningServer, members_server::MembersServer,
+        raft_server::RaftServer,
     };
-    let check = CheckIdentity::new(consensus.identity(), consensus.sender_addresses().clone());
+    let check = consensus.identity_check();
     let peers = PeerService {
         consensus: consensus.clone(),
         receiving: Arc::new(Semaphore::new(SNAPSHOTS_RECEIVED_MAX)),
@@ -88,13 +81,6 @@ pub fn peer_routes(
     let forward = ForwardServer::new(peers);
     let links = pb::links_server::LinksServer::new(LinksService(consensus.clone()));
     let change = MembersServer::new(MembersService::new(Arc::clone(&members)));
-    let renewals = RenewalsServer::new(RenewalsService::new(renewals))
-        .max_decoding_message_size(MESSAGE_LEN_MAX)
-        .max_encoding_message_size(MESSAGE_LEN_MAX);
-    let propagation = PropagationServer::new(PropagationService::new(propagating))
-        .max_decoding_message_size(MESSAGE_LEN_MAX)
-        .max_encoding_message_size(MESSAGE_LEN_MAX);
-    let callers = CallersServer::new(CallersService(callers));
     let joining_service = JoiningService {
         consensus,
         joining,
@@ -104,10 +90,7 @@ pub fn peer_routes(
         .add_service(InterceptedService::new(raft, check.clone()))
         .add_service(InterceptedService::new(links, check.clone()))
         .add_service(InterceptedService::new(forward, check.clone()))
-        .add_service(InterceptedService::new(change, check.clone()))
-        .add_service(InterceptedService::new(renewals, check.clone()))
-        .add_service(InterceptedService::new(callers, check.clone()))
-        .add_service(InterceptedService::new(propagation, check))
+        .add_service(InterceptedService::new(change, check))
         .add_service(JoiningServer::new(joining_service))
 }
 
@@ -337,7 +320,6 @@ fn proposed_to_wire(proposed: Result<Applied, ProposeError>) -> pb::Proposed {
             Ok(outcome) => Result::Applied(Applied {
                 outcome,
                 revision: applied.revision.get(),
-                apply_time_us: u32::try_from(applied.apply_time.as_micros()).unwrap_or(u32::MAX),
             }),
             Err(error) => Result::Unknown(format!("its outcome cannot be encoded: {error}")),
         },
@@ -368,6 +350,7 @@ impl pb::joining_server::Joining for JoiningService {
         let applicant = applicant(&request.into_inner())?;
         let member_id = self.joining.admit(applicant).await.map_err(|error| match &error {
             JoinError::Retry(problem) => Status::unavailable(problem),
+            JoinError::Running(problem) => Status::with_details(Code::Unavailable, problem, RUNNING.into()),
             JoinError::Refused(problem) => Status::failed_precondition(problem),
         })?;
         let cluster_id = self.consensus.identity().cluster_id.to_string();

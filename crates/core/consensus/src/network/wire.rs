@@ -33,10 +33,11 @@ const INDEX_MAX: u64 = u64::MAX >> 1;
 /// A message of a peer with missing or contradictory fields.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("malformed peer message: {0}")]
-pub(crate) struct Malformed(String);
+pub struct Malformed(String);
 
 impl Malformed {
-    pub(crate) fn new(problem: &str) -> Self {
+    /// An error with this problem.
+    pub fn new(problem: &str) -> Self {
         Self(problem.to_owned())
     }
 }

@@ -13,11 +13,9 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
 use quorate_consensus::{
-    Addresses, Applicant, Applied, CallerHandler, CallerQuery, CallerRecords, ChangeError, Consensus, ConsensusParts,
-    JoinError, JoinHandler, MemberInfo, MemberList, MemberOutcome, MemberRequest, MembershipChange, MembershipHandler,
-    Process, PropagationHandler, PropagationQuery, PropagationStatus, ProposeError, RaftLog, RenewalError,
-    RenewalHandler, RenewalReplication, RenewalSnapshot, ReplicationOutcome, Retention, Role, StartError, TargetRole,
-    Timing, TokenReport, peer_routes,
+    Addresses, Applicant, Applied, ChangeError, Consensus, ConsensusParts, JoinError, JoinHandler, MemberInfo,
+    MemberList, MemberOutcome, MemberRequest, MembershipChange, MembershipHandler, Process, ProposeError, RaftLog,
+    Retention, Role, StartError, TargetRole, Timing, peer_routes,
 };
 use quorate_model::{
     Clock, ClusterId, Epoch, Identity, JoinNonce, Leadership, LeaseId, Load, LogIndex, MemberAddress, MemberId,
@@ -111,46 +109,6 @@ impl JoinHandler for RejectAll {
     }
 }
 
-impl PropagationHandler for RejectAll {
-    fn await_propagation(&self, query: PropagationQuery, _: Duration) -> BoxFuture<'static, PropagationStatus> {
-        let status = PropagationStatus {
-            applied: true,
-            resumed: query.waiting_elsewhere,
-            ..PropagationStatus::default()
-        };
-        Box::pin(std::future::ready(status))
-    }
-}
-
-impl CallerHandler for RejectAll {
-    fn caller_records(&self, _: CallerQuery, _: ReadableServices) -> BoxFuture<'static, Option<CallerRecords>> {
-        Box::pin(std::future::ready(None))
-    }
-
-    fn token_report(&self) -> TokenReport {
-        TokenReport::default()
-    }
-}
-
-impl RenewalHandler for RejectAll {
-    fn renew(
-        &self,
-        _leases: Vec<(LeaseId, Option<Load>)>,
-        _age: Duration,
-        _time_left: Duration,
-    ) -> BoxFuture<'static, Result<Vec<Renewal>, RenewalError>> {
-        Box::pin(async { Err(RenewalError::NotLeader(None)) })
-    }
-
-    fn replicate(&self, _replication: RenewalReplication) -> ReplicationOutcome {
-        ReplicationOutcome::OutOfOrder
-    }
-
-    fn pull(&self, by: Leadership) -> BoxFuture<'static, Result<RenewalSnapshot, Leadership>> {
-        Box::pin(async move { Err(by) })
-    }
-}
-
 // === impl Node ===
 
 impl Node {
@@ -195,14 +153,7 @@ impl Node {
         let consensus = Consensus::start(parts).await?;
         let (listener, connections) = mpsc::unbounded_channel();
         network.listeners.lock().unwrap().insert(address.to_string(), listener);
-        let routes = peer_routes(
-            consensus.clone(),
-            Arc::new(RejectAll),
-            Arc::new(RejectAll),
-            Arc::new(RejectAll),
-            Arc::new(RejectAll),
-            Arc::new(RejectAll),
-        );
+        let routes = peer_routes(consensus.clone(), Arc::new(RejectAll), Arc::new(RejectAll));
         let connections = UnboundedReceiverStream::new(connections).map(Ok::<_, io::Error>);
         let serving = tokio::spawn(async move {
             let serving = tonic::transport::Server::builder().add_routes(routes);

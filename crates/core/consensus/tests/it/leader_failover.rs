@@ -122,19 +122,13 @@ async fn pause_of_all_members_causes_no_election() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn forwarded_reads_and_renewals_do_not_wait_for_a_replaced_leader() {
+async fn forwarded_reads_do_not_wait_for_a_replaced_leader() {
     let (cluster, old) = pinged_cluster(3, Duration::ZERO).await;
     for id in (1..=3).filter(|id| *id != old) {
         cluster.network.mute(old, id);
     }
     let (follower, old, started) = (cluster.node(old % 3 + 1), old.try_into().unwrap(), Instant::now());
-    let (read, renewed) = tokio::join!(
-        follower.read_index(old, DEADLINE),
-        follower.request_renewals(old, &[], Duration::ZERO, DEADLINE)
-    );
-    assert!(read.is_err() && renewed.is_err(), "{read:?} {renewed:?}");
-    assert!(
-        started.elapsed() < Timing::default().election_min,
-        "{read:?} {renewed:?}"
-    );
+    let read = follower.read_index(old, DEADLINE).await;
+    assert!(read.is_err(), "{read:?}");
+    assert!(started.elapsed() < Timing::default().election_min, "{read:?}");
 }

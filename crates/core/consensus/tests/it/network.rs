@@ -1,7 +1,7 @@
 //! Responses of a member to unusual and invalid requests of a peer.
 
 use futures::future::{Either, select};
-use quorate_consensus::{PropagationQuery, PropagationStatus, Retention};
+use quorate_consensus::Retention;
 use quorate_model::{Epoch, Revision, WatchScope};
 use quorate_proto::peer as pb;
 use tokio::{sync::mpsc, time::timeout};
@@ -62,47 +62,6 @@ async fn only_one_snapshot_is_received_at_a_time() {
     drop(sender);
     let next = next.await.unwrap_err();
     assert_eq!(next.code(), tonic::Code::DataLoss, "the permit was not released");
-}
-
-#[tokio::test]
-async fn propagation_query_needs_identity_and_valid_fields() {
-    let cluster = Cluster::of(2, Retention::default()).await;
-    let query = PropagationQuery {
-        epoch: Epoch::new(1),
-        revision: Revision::new(7),
-        scope: WatchScope::Namespace("shop".parse().unwrap()).into(),
-        waiting_elsewhere: vec![9.try_into().unwrap()],
-    };
-    let response = cluster
-        .node(1)
-        .await_propagation(2.try_into().unwrap(), &query, DEADLINE, DEADLINE);
-    let status = PropagationStatus {
-        applied: true,
-        resumed: query.waiting_elsewhere.clone(),
-        ..PropagationStatus::default()
-    };
-    assert_eq!(response.await, Ok(status));
-    let removed = cluster
-        .node(1)
-        .await_propagation(3.try_into().unwrap(), &query, DEADLINE, DEADLINE);
-    assert_eq!(removed.await, Err("it is no longer a member".to_owned()));
-
-    let send = async |identified: bool, namespace: &str| {
-        let mut client = pb::propagation_client::PropagationClient::new(cluster.channel(2));
-        let mut request = tonic::Request::new(pb::AwaitRequest {
-            namespace: namespace.to_owned(),
-            ..pb::AwaitRequest::default()
-        });
-        for (key, value) in identity_metadata(1, 2).into_iter().filter(|_| identified) {
-            request.metadata_mut().insert(key, value.parse().unwrap());
-        }
-        client.r#await(request).await
-    };
-    assert!(send(true, "shop").await.unwrap().into_inner().applied);
-    for (identified, namespace) in [(true, "a b"), (true, ""), (false, "shop")] {
-        let refused = send(identified, namespace).await.unwrap_err();
-        assert_eq!(refused.code(), tonic::Code::InvalidArgument, "{refused}");
-    }
 }
 
 #[tokio::test]

@@ -96,7 +96,7 @@ pub enum Credential {
 /// The reason why a caller has no valid token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, thiserror::Error)]
 pub(crate) enum TokenProblem {
-    #[error("the request has no token: send one as `authorization: Bearer …`, or set QUORATE_TOKEN_FILE")]
+    #[error("the request has no token")]
     Missing,
     #[error("the token is malformed: copy it completely")]
     Malformed,

@@ -128,6 +128,7 @@ impl fmt::Display for Refusal {
 impl From<Refusal> for Error {
     fn from(refusal: Refusal) -> Self {
         match refusal {
+            Refusal::Token(TokenProblem::Missing) => Self::NoToken,
             Refusal::Token(problem) => Self::Unauthenticated {
                 problem: problem.to_string(),
             },

@@ -14,8 +14,10 @@ use std::{
 use arc_swap::ArcSwap;
 use futures::future::join_all;
 use imbl::OrdMap;
-use quorate_consensus::{Consensus, TokenReport, runtime::sleep_to_tick};
+use quorate_consensus::{Consensus, runtime::sleep_to_tick};
 use quorate_model::{Clock, TokenId};
+use quorate_peers::PeerClient;
+use quorate_peers::TokenReport;
 
 use crate::{CallerKey, TaskPolicy, Tasks, deadline::Deadline};
 
@@ -104,7 +106,7 @@ impl TokenUses {
         let own_id = self.consensus.identity().member_id;
         let members = self.consensus.status().members;
         let peers = members.iter().filter(|member| member.id != own_id);
-        let requests = peers.map(|peer| deadline.wait_for(self.consensus.token_report(peer.id)));
+        let requests = peers.map(|peer| deadline.wait_for(PeerClient::new(&self.consensus).token_report(peer.id)));
         let mut summary = PeerSummary {
             observed_since_ms: Some(self.started_at_ms()),
             has_admin_token: false,

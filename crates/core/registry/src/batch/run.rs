@@ -12,7 +12,7 @@ use crate::{
     admission::{Cost, Gate},
     consensus_api::ConsensusApi,
     deadline::Deadline,
-    route::{Retry, Route, Submission},
+    route::{Retry, Route},
 };
 
 /// The progress of a batch.
@@ -142,7 +142,7 @@ impl<Q: ConsensusApi, A: AuthorizeItems> BatchContext<'_, Q, A> {
             // Only the bytes stay during the wait, so that the next request reuses the memory of the items.
             let command = self.encode(items, access);
             let mut applied = match command.clone() {
-                Ok((bytes, cost)) => self.propose_command(bytes, &cost, is_only_entry).await,
+                Ok((bytes, cost)) => self.propose_command(bytes, cost, is_only_entry).await,
                 Err(error) => Err(error),
             };
             if matches!(&applied, Ok(applied) if applied.outcome == ACCESS_NARROWED)
@@ -171,15 +171,14 @@ impl<Q: ConsensusApi, A: AuthorizeItems> BatchContext<'_, Q, A> {
         self.gate.prepare(self.caller, &command, access, &self.consensus.view())
     }
 
-    async fn propose_command(&self, command: Bytes, cost: &Cost, is_only_entry: bool) -> Result<Applied, Error> {
-        let (_permit, reservation) = if is_only_entry {
+    async fn propose_command(&self, command: Bytes, cost: Cost, is_only_entry: bool) -> Result<Applied, Error> {
+        let _admission = if is_only_entry {
             self.gate.admit(cost, self.deadline).await?
         } else {
-            (None, self.gate.reserve(cost, self.deadline).await?)
+            self.gate.reserve(cost, self.deadline).await?
         };
-        let submission = Submission::reserved(command, reservation);
         let retry = self.request_key.map_or(Retry::NotIdempotent, |_| Retry::Idempotent);
-        self.route.propose(submission, retry, self.deadline).await
+        self.route.propose(command, retry, self.deadline).await
     }
 }
 

@@ -15,7 +15,7 @@ use crate::{
     CallerKey, Limits,
     admission::{Cost, Gate},
     route::Route,
-    testing::{ScriptedConsensus, deadline, new_gate},
+    testing::{ScriptedConsensus, deadline},
 };
 
 /// The authorization of items that are authorized again.
@@ -178,7 +178,6 @@ fn entry_applied(revision: u64, items: usize) -> Applied {
     Applied {
         revision: Revision::new(revision),
         outcome: Outcome::Batch(vec![Ok(done); items]),
-        apply_time: Duration::ZERO,
     }
 }
 
@@ -208,7 +207,7 @@ fn denied() -> Error {
 }
 
 async fn run(script: &ScriptedConsensus, packed: PackedBatch, request_key: Option<RequestKey>) -> BatchRun {
-    run_with(&new_gate(Limits::default()), script, packed, request_key).await
+    run_with(&Gate::new(Limits::default()), script, packed, request_key).await
 }
 
 async fn run_with(
@@ -237,7 +236,6 @@ async fn entry_is_authorized_again_after_a_change_of_permissions() {
     let narrowed = Applied {
         revision: Revision::new(2),
         outcome: Outcome::Rejected(Rejection::AccessNarrowed),
-        apply_time: Duration::ZERO,
     };
     script.set_proposal_results([Ok(narrowed), Ok(entry_applied(3, 2))]);
     let items = placed(vec![deregister(0), deregister(1), deregister(2), deregister(3)]);
@@ -282,7 +280,7 @@ async fn all_entries_are_applied_and_the_last_revision_is_returned() {
 #[tokio::test(start_paused = true)]
 async fn batch_is_not_started_while_others_use_the_whole_limit() {
     let (script, _) = ScriptedConsensus::new(Some(1));
-    let gate = new_gate(Limits::default());
+    let gate = Gate::new(Limits::default());
     let limit = deadline(Duration::from_secs(1));
     let others = Cost::of(
         CallerKey::Unknown,

@@ -20,7 +20,7 @@ use crate::{
     admission::{Cost, check_certificates},
     deadline::Deadline,
     registry::Shared,
-    route::{Retry, Submission},
+    route::Retry,
 };
 
 impl CallerRegistry {
@@ -243,11 +243,10 @@ impl CallerRegistry {
             self.check_capacity(key, deadline).await?;
         }
         let (encoded, cost) = self.prepare(command, access)?;
-        let (_permit, reservation) = gate.admit(&cost, deadline).await?;
-        let submission = Submission::reserved(encoded, reservation);
+        let _admission = gate.admit(cost, deadline).await?;
         let target = || vec![target_of(command)];
         let audit = audit.begin(&self.caller, clock.wall_ms(), target, deadline).await?;
-        let applied = self.propose(command, &needs, submission, retry, deadline).await;
+        let applied = self.propose(command, &needs, encoded, retry, deadline).await;
         let applied = applied.and_then(|Applied { revision, outcome, .. }| {
             if let Outcome::Rejected(rejection) = outcome {
                 return Err(rejection.into());
@@ -264,29 +263,26 @@ impl CallerRegistry {
         gate.prepare(self.caller_key(), command, access, &consensus.view())
     }
 
-    /// Proposes an authorized command. If a caller has lost permissions since, authorizes and admits it again.
+    /// Proposes an authorized command. If a caller has lost permissions since, authorizes it again.
     async fn propose(
         &self,
         command: &Command,
         needs: &Needs,
-        mut submission: Submission,
+        mut encoded: Bytes,
         retry: Retry,
         deadline: &Deadline,
     ) -> Result<Applied, Error> {
-        let Shared {
-            gate, route, reader, ..
-        } = &*self.shared;
+        let Shared { route, reader, .. } = &*self.shared;
         loop {
             self.check_lockout(command, deadline).await?;
-            let applied = route.propose(submission, retry, deadline).await;
+            let applied = route.propose(encoded, retry, deadline).await;
             let applied = applied.map_err(|error| self.shared.with_silent_members(error))?;
             if applied.outcome != Outcome::Rejected(Rejection::AccessNarrowed) {
                 return Ok(applied);
             }
             // This member may not have applied the change yet.
             reader.barrier(deadline).await?;
-            let (encoded, cost) = self.prepare(command, self.authorize_write(needs, deadline).await?)?;
-            submission = Submission::reserved(encoded, gate.reserve(&cost, deadline).await?);
+            (encoded, _) = self.prepare(command, self.authorize_write(needs, deadline).await?)?;
         }
     }
 

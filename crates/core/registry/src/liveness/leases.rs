@@ -15,7 +15,7 @@ use crate::{
     ascending::AscendingLookup,
     deadline::Deadline,
     read::ReadView,
-    route::{Retry, Submission},
+    route::Retry,
 };
 
 /// Instances that a list of leases contains for each lease.
@@ -334,13 +334,8 @@ impl CallerRegistry {
             let Some(command) = change else { continue };
             value = true;
             let (encoded, cost) = self.prepare(&command, Authorization::default())?;
-            let (_permit, reservation) = self.shared.gate.admit(&cost, &deadline).await?;
-            let submission = Submission::reserved(encoded, reservation);
-            let applied = self
-                .shared
-                .route
-                .propose(submission, Retry::Idempotent, &deadline)
-                .await?;
+            let _admission = self.shared.gate.admit(cost, &deadline).await?;
+            let applied = self.shared.route.propose(encoded, Retry::Idempotent, &deadline).await?;
             if let Outcome::Rejected(rejection) = applied.outcome {
                 return Err(rejection.into());
             }

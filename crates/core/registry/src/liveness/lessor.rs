@@ -36,10 +36,9 @@ use std::{
 use async_recursion::async_recursion as boxed;
 use futures::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
-use quorate_consensus::{
-    Consensus, RenewalError, RenewalHandler, RenewalReplication, RenewalSnapshot, ReplicationOutcome,
-};
+use quorate_consensus::Consensus;
 use quorate_model::{Clock, Leadership, LeaseId, Load, Renewal, ResolvedInstance, Revision};
+use quorate_peers::{RenewalError, RenewalHandler, RenewalReplication, RenewalSnapshot, ReplicationOutcome};
 use quorate_state::{Command, LeaseRecord, State};
 use tokio::{
     sync::watch,

@@ -4,8 +4,9 @@ use std::{sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
 use futures::future::{BoxFuture, join_all};
-use quorate_consensus::{CallerHandler, CallerQuery, CallerRecord, CallerRecords, Observation, TokenReport};
 use quorate_model::{Consistency, ErasedArc, MemberId, Permission, ReadableServices, ServiceAction, WatchScope};
+use quorate_peers::PeerClient;
+use quorate_peers::{CallerHandler, CallerQuery, CallerRecord, CallerRecords, Observation, TokenReport};
 use quorate_state::State;
 use tokio::task::spawn_blocking;
 
@@ -151,7 +152,7 @@ impl CallerRegistry {
         let responses = members.into_iter().map(|member| async move {
             let response = deadline.wait_for(async {
                 if member != own_id {
-                    return consensus.caller_records(member, query, operable).await;
+                    return PeerClient::new(consensus).caller_records(member, query, operable).await;
                 }
                 let own = own_records(self.shared.clone(), query.clone(), operable.clone());
                 own.await

@@ -8,8 +8,8 @@ use std::{
     time::Duration,
 };
 
-use quorate_consensus::{CallerQuery, CallerRecord, CallerRecords, Observation};
 use quorate_model::{Filter, ReadableServices, ServiceKey, Version, WatchScope};
+use quorate_peers::{CallerQuery, CallerRecord, CallerRecords, Observation};
 use quorate_state::State;
 use ring::digest::{SHA256, digest};
 

@@ -1,7 +1,7 @@
 //! Tests of the limits and the pages of the tables of lookups.
 
-use quorate_consensus::{CallerQuery, CallerRecords};
 use quorate_model::{PageRequest, ReadableServices};
+use quorate_peers::{CallerQuery, CallerRecords};
 use quorate_state::State;
 
 use super::*;

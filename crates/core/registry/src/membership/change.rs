@@ -44,7 +44,7 @@ impl From<ChangeError> for ChangeFailure {
 impl From<JoinError> for ChangeFailure {
     fn from(error: JoinError) -> Self {
         match error {
-            JoinError::Retry(problem) => Self::Retryable(ChangeError::Busy(problem)),
+            JoinError::Retry(problem) | JoinError::Running(problem) => Self::Retryable(ChangeError::Busy(problem)),
             JoinError::Refused(reason) => Self::Final(ChangeError::Refused(reason)),
         }
     }
@@ -165,7 +165,7 @@ impl Membership {
             Decision::Apply(change) => self.apply_change(change, deadline).await.map(|()| outcome(true)),
             Decision::AlreadyDone => Ok(outcome(false)),
             Decision::StepDown => Err(self.step_down(deadline).await),
-            Decision::NotYet(reason) => Err(ChangeFailure::Retryable(ChangeError::Refused(reason))),
+            Decision::Running(reason) => Err(ChangeFailure::Retryable(ChangeError::Refused(reason))),
             Decision::Refuse(reason) => Err(ChangeError::Refused(reason).into()),
             Decision::NoQuorum(problem) => Err(ChangeFailure::Retryable(ChangeError::Busy(problem))),
             Decision::NotFound(_) => Err(ChangeError::NotFound.into()),
@@ -271,7 +271,7 @@ impl Membership {
         match self.join_decision(status, JoiningNode { info, assigned_id }) {
             JoinDecision::Admit => {}
             JoinDecision::AlreadyMember(member_id) => return existing_reservation(status, member_id, info),
-            JoinDecision::NotYet(reason) | JoinDecision::Refuse(reason) => {
+            JoinDecision::Running(reason) | JoinDecision::Refuse(reason) => {
                 return Err(ChangeError::Refused(reason).into());
             }
         }

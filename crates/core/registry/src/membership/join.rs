@@ -37,7 +37,7 @@ pub(super) enum JoinDecision {
     /// It is this member already, and repeats a request after losing the response.
     AlreadyMember(MemberId),
     /// It cannot join yet, for this reason.
-    NotYet(String),
+    Running(String),
     /// It cannot join with these parameters, for this reason.
     Refuse(String),
 }
@@ -89,6 +89,7 @@ impl Membership {
         let time_left = deadline.left().map_err(|_| retry(OUT_OF_TIME))?;
         let response = request_join(&self.connector, &address, &applicant, time_left).await;
         let admitted = response.map_err(|error| match error {
+            PeerRequestError::Postponed { is_running: true, .. } => JoinError::Running(error.to_string()),
             PeerRequestError::Unreachable { .. } | PeerRequestError::Postponed { .. }
                 if !self.consensus.leader_responds() =>
             {
@@ -147,7 +148,7 @@ impl Membership {
         match self.join_decision(&status, JoiningNode { info, assigned_id }) {
             JoinDecision::Admit => {}
             JoinDecision::AlreadyMember(id) => return Ok(id),
-            JoinDecision::NotYet(reason) => return Err(JoinError::Retry(reason)),
+            JoinDecision::Running(reason) => return Err(JoinError::Running(reason)),
             JoinDecision::Refuse(reason) => return Err(JoinError::Refused(reason)),
         }
         let id = self.allocate_id(applicant.nonce, deadline).await?;
@@ -353,14 +354,14 @@ fn decide_replacement(view: LeaderView<'_>, old: MemberId, was_assigned: impl Fn
              {old}`"
         ));
     }
-    // Joining nodes recognize these texts, and give up if they persist.
+    // Joining nodes of version 0.4.0 recognize these texts, and give up if they persist.
     let state = if old == view.leader {
         "is the leader, so it is running".to_owned()
     } else {
         let silence = describe_silence(Some(view.silence(member)));
         format!("{silence}, which is too short for a replacement")
     };
-    JoinDecision::NotYet(format!("member {label} {state}: {}", replacement_advice(view)))
+    JoinDecision::Running(format!("member {label} {state}: {}", replacement_advice(view)))
 }
 
 /// Advice for a node that is to replace a running member. It never advises stopping that member: the operator may have

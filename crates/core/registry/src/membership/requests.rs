@@ -3,10 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
-use quorate_consensus::{
-    JoinHandler, Member, MemberList, MemberOutcome, MemberRequest, MembershipHandler, RenewalHandler, SelfTest,
-};
+use quorate_consensus::{JoinHandler, Member, MemberList, MemberOutcome, MemberRequest, MembershipHandler, SelfTest};
 use quorate_model::{ClusterAction, Consistency, FeatureLevel, LogIndex, Permission, TokenId};
+use quorate_peers::RenewalHandler;
 use tokio::sync::watch;
 
 use super::rules::LAG_ENTRIES_MAX;

@@ -66,7 +66,7 @@ fn successor(of: u64, port: u16) -> MemberInfo {
 #[track_caller]
 fn reason(decision: JoinDecision) -> String {
     match decision {
-        JoinDecision::NotYet(reason) | JoinDecision::Refuse(reason) => reason,
+        JoinDecision::Running(reason) | JoinDecision::Refuse(reason) => reason,
         JoinDecision::Admit | JoinDecision::AlreadyMember(_) => panic!("{decision:?}"),
     }
 }
@@ -153,7 +153,7 @@ fn long_addresses_reduce_the_maximum_number_of_members() {
                 info: named(number),
                 ..member(number as u64, 7_402, MemberRole::Learner)
             }),
-            decision @ (JoinDecision::AlreadyMember(_) | JoinDecision::NotYet(_) | JoinDecision::Refuse(_)) => {
+            decision @ (JoinDecision::AlreadyMember(_) | JoinDecision::Running(_) | JoinDecision::Refuse(_)) => {
                 break reason(decision);
             }
         }
@@ -181,13 +181,13 @@ fn replacement_is_admitted_when_the_old_member_is_silent_and_may_reuse_its_addre
     for port in [7402, 7409] {
         assert_eq!(decide_for(60_000, responded(3_000), port), JoinDecision::Admit);
         let decision = decide_for(60_000, responded(2_999), port);
-        assert!(matches!(decision, JoinDecision::NotYet(_)), "{decision:?}");
+        assert!(matches!(decision, JoinDecision::Running(_)), "{decision:?}");
     }
     let silent = || member(2, 7402, MemberRole::Voter);
     assert_eq!(decide_for(3_000, silent(), 7402), JoinDecision::Admit);
     // A new leader has received no responses yet.
     let decision = decide_for(2_999, silent(), 7402);
-    assert!(matches!(decision, JoinDecision::NotYet(_)), "{decision:?}");
+    assert!(matches!(decision, JoinDecision::Running(_)), "{decision:?}");
 }
 
 #[test]
@@ -195,7 +195,7 @@ fn current_leader_cannot_be_replaced_by_a_joining_node() {
     let members = [member(1, 7401, MemberRole::Voter), member(2, 7402, MemberRole::Voter)];
     for port in [7401, 7409] {
         let decision = decide(&members, None, &successor(1, port));
-        let JoinDecision::NotYet(reason) = decision else {
+        let JoinDecision::Running(reason) = decision else {
             panic!("{decision:?}");
         };
         assert!(reason.contains("member 1 is the leader"), "{reason}");

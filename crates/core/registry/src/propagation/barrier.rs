@@ -3,9 +3,9 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::future::join_all;
-use quorate_consensus::{PropagationQuery, PropagationStatus};
 use quorate_model::{Clock, MemberId, client_bounds};
 use quorate_net::Backoff;
+use quorate_peers::{PropagationQuery, PropagationStatus};
 use quorate_watch::WrittenScope;
 use tokio::time::{sleep, timeout};
 

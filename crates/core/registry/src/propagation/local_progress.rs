@@ -2,8 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use quorate_consensus::{PropagationQuery, PropagationStatus};
 use quorate_model::{Clock, LogIndex, WatchScope};
+use quorate_peers::{PropagationQuery, PropagationStatus};
 use quorate_watch::WrittenScope;
 use tokio::{
     sync::watch,

@@ -5,8 +5,8 @@ use std::{
     time::Duration,
 };
 
-use quorate_consensus::PropagationStatus;
 use quorate_model::{MemberId, Revision, SessionId};
+use quorate_peers::PropagationStatus;
 use quorate_watch::LaggingSession;
 
 use super::{Laggard, Propagation};

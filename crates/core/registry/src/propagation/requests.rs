@@ -3,8 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
-use quorate_consensus::{PropagationHandler, PropagationQuery};
 use quorate_model::{AnyOverrideTarget, NamespaceName, OverrideTarget, Propagate, ServiceKey, WatchScope};
+use quorate_peers::{PropagationHandler, PropagationQuery};
 use quorate_watch::WrittenScope;
 
 use crate::{Cache, CallerRegistry, Header, Propagation, Registry, propagation::PropagationService};

@@ -3,7 +3,7 @@
 use std::{fmt, time::Duration};
 
 use futures::future::BoxFuture;
-use quorate_consensus::{PropagationHandler, PropagationQuery, PropagationStatus};
+use quorate_peers::{PropagationHandler, PropagationQuery, PropagationStatus};
 use tokio::sync::oneshot;
 
 use super::{ConsensusApi, LocalProgress, WatchSessions};

@@ -9,8 +9,8 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use quorate_consensus::PropagationHandler as _;
 use quorate_model::{Epoch, ServiceKey, WatchScope, client_bounds};
+use quorate_peers::PropagationHandler as _;
 use tokio::time::{Instant, sleep};
 
 use super::*;

@@ -1,7 +1,8 @@
 //! Reads at a member that is behind the majority, for clients that cannot see the staleness of a response.
 
-use quorate_consensus::{DnsNameRange, DnsNames, DnsQuery, DnsResponse};
 use quorate_model::MemberId;
+use quorate_peers::DnsQuery;
+use quorate_peers::PeerClient;
 use quorate_state::Sender;
 
 use crate::{Caller, CallerRegistry, Credential, Registry, RequestSource};
@@ -23,14 +24,10 @@ impl CallerRegistry {
     }
 
     /// Asks `member` to answer a DNS query. The caller limits the time.
-    pub async fn forward_dns_query(&self, member: MemberId, query: DnsQuery) -> Result<DnsResponse, String> {
-        self.shared.consensus.forward_dns_query(member, query).await
-    }
-
-    /// Asks `member` for the DNS names after a revision. The caller limits the time.
-    pub async fn list_dns_names(&self, member: MemberId, range: DnsNameRange) -> Result<DnsNames, String> {
-        let sender = self.identity_for_peers();
-        self.shared.consensus.list_dns_names(member, range, sender).await
+    pub async fn forward_dns_query(&self, member: MemberId, query: DnsQuery) -> Result<Vec<u8>, String> {
+        PeerClient::new(&self.shared.consensus)
+            .forward_dns_query(member, query)
+            .await
     }
 }
 

@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use quorate_consensus::{Applied, ProposeError, ProposedCommand};
 use quorate_model::MemberId;
@@ -21,8 +22,7 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use super::Submission;
-use crate::{TaskPolicy, Tasks, admission::Reservation, consensus_api::ConsensusApi, gather::gather};
+use crate::{TaskPolicy, Tasks, consensus_api::ConsensusApi, gather::gather};
 
 /// Batches in flight to a leader. While this limit is reached, the next batch grows. Fewer delay small loads, and more
 /// do not increase throughput.
@@ -37,8 +37,8 @@ const BATCH_BYTES_MAX: usize = 1 << 20;
 /// Commands in the channel to the driver, which has a queue of its own.
 const WAITING_MAX: usize = 1_024;
 
-/// How long a batch waits for its results even if its writers have given up: far longer than the commands of all budgets
-/// take. Otherwise, a caller with short deadlines would free its reservations while its commands are still in the log.
+/// How long a batch waits for its results even if its writers have given up: far longer than all admitted commands take.
+/// With the limit of batches, this keeps a caller with short deadlines from building a backlog in the log.
 const RESULT_WAIT_MIN: Duration = Duration::from_secs(3);
 
 /// Sends commands to the leader in batches. Cheap to clone.
@@ -54,7 +54,6 @@ type ProposeResult = Result<Applied, ProposeError>;
 struct Proposal {
     leader: MemberId,
     command: ProposedCommand,
-    reservation: Option<Arc<Reservation>>,
     deadline: Instant,
     /// Set by the driver when it sends the command, or by the writer when it gives up. The first one wins: a command
     /// that its writer gave up is never sent.
@@ -96,7 +95,7 @@ impl Proposer {
     pub(crate) async fn propose(
         &self,
         leader: MemberId,
-        submission: Submission,
+        command: Bytes,
         time_left: Duration,
         replaced: impl Future<Output = ()>,
     ) -> ProposeResult {
@@ -104,13 +103,12 @@ impl Proposer {
         let claimed = Arc::new(AtomicBool::new(false));
         let (sender, receiver) = oneshot::channel();
         let command = ProposedCommand {
-            bytes: submission.command,
+            bytes: command,
             trace: TraceContext::current(),
         };
         let proposal = Proposal {
             leader,
             command,
-            reservation: submission.reservation,
             deadline,
             claimed: Arc::clone(&claimed),
             result: sender,
@@ -150,13 +148,6 @@ impl Proposal {
     }
 
     fn complete(self, result: ProposeResult) {
-        if let Some(reservation) = self.reservation {
-            match &result {
-                Ok(applied) => reservation.record(applied.apply_time),
-                Err(ProposeError::OutcomeUnknown(_) | ProposeError::TimedOut) => reservation.record_loss(),
-                Err(ProposeError::NotLeader(_) | ProposeError::Refused(_) | ProposeError::ReadOnly(_)) => {}
-            }
-        }
         // The writer may have stopped waiting.
         let _ignored = self.result.send(result);
     }

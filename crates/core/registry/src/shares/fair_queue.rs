@@ -31,15 +31,11 @@ enum CallerShare {
     WhileBusy(usize),
     /// A multiple of the capacity that remains free.
     OfFree,
-    /// This much, whether or not other callers use the queue.
-    Fixed(usize),
 }
 
 #[derive(Debug)]
 struct State {
     free: usize,
-    /// The part of the capacity that no further operation may take.
-    withheld: usize,
     next: u64,
     /// Contains only callers with operations.
     callers: HashMap<CallerKey, CallerState>,
@@ -90,15 +86,9 @@ impl FairQueue {
         Self::with_reserve(caller_max + caller_max.div_ceil(FREE_MULTIPLE))
     }
 
-    /// A queue for each caller, without a common limit.
-    pub(crate) fn for_each_caller(caller_max: usize) -> Self {
-        Self::with_share(usize::MAX, CallerShare::Fixed(caller_max))
-    }
-
     fn with_share(capacity: usize, share: CallerShare) -> Self {
         let state = State {
             free: capacity,
-            withheld: 0,
             next: 0,
             callers: HashMap::new(),
             turns: VecDeque::new(),
@@ -134,23 +124,6 @@ impl FairQueue {
             place: Some(place),
         };
         (admission, admitted)
-    }
-
-    /// Admits operations only within `usable` of the capacity. Admitted operations beyond that continue.
-    pub(crate) fn restrict_to(&self, usable: usize) {
-        let mut state = self.state();
-        state.withheld = self.capacity.saturating_sub(usable);
-        state.admit(self.share);
-    }
-
-    /// The capacity that all admitted operations use.
-    pub(crate) fn used(&self) -> usize {
-        self.capacity - self.state().free
-    }
-
-    /// The capacity that the admitted operations of a caller use.
-    pub(crate) fn used_by(&self, caller: CallerKey) -> usize {
-        self.state().callers.get(&caller).map_or(0, |it| it.used)
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -191,7 +164,6 @@ impl State {
             let used_max = match share {
                 CallerShare::WhileBusy(busy_max) if is_shared => busy_max,
                 CallerShare::WhileBusy(_) => usize::MAX,
-                CallerShare::Fixed(caller_max) => caller_max,
                 CallerShare::OfFree => self.free.saturating_sub(amount) * FREE_MULTIPLE,
             };
             if state.used > 0 && state.used + amount > used_max {
@@ -200,7 +172,7 @@ impl State {
                 continue;
             }
             // Later operations do not overtake it, or else a large one might wait forever.
-            if amount > self.free.saturating_sub(self.withheld) {
+            if amount > self.free {
                 return;
             }
             self.free -= amount;
@@ -237,25 +209,11 @@ impl State {
 
 // === impl Admission ===
 
-impl Admission {
-    /// Returns the capacity above `amount` to the queue. Keeps at least 1, by which the queue knows of the operation.
-    pub(crate) fn shrink_to(&mut self, amount: usize) {
-        if let surplus @ 1.. = self.amount.saturating_sub(amount.max(1)) {
-            self.amount -= surplus;
-            self.release(surplus);
-        }
-    }
-
-    fn release(&self, amount: usize) {
-        let mut state = self.queue.state();
-        state.remove(self.caller, self.place, amount);
-        state.admit(self.queue.share);
-    }
-}
-
 impl Drop for Admission {
     fn drop(&mut self) {
-        self.release(self.amount);
+        let mut state = self.queue.state();
+        state.remove(self.caller, self.place, self.amount);
+        state.admit(self.queue.share);
     }
 }
 

@@ -6,8 +6,10 @@ use std::{ops::RangeInclusive, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use quorate_consensus::{Consensus, TimelineHandler, TimelineRange, runtime::sleep_to_tick};
+use quorate_consensus::{Consensus, runtime::sleep_to_tick};
 use quorate_model::{Counter, MemberId, Revision};
+use quorate_peers::PeerClient;
+use quorate_peers::{TimelineHandler, TimelineRange};
 use quorate_timeline::{Position, Store};
 use tokio::{
     sync::{Semaphore, oneshot},
@@ -84,7 +86,7 @@ impl Peers for Consensus {
     }
 
     fn page(&self, member: MemberId, range: TimelineRange) -> BoxFuture<'_, Result<Bytes, String>> {
-        self.request_timeline(member, range)
+        PeerClient::new(self).request_timeline(member, range)
     }
 }
 

@@ -59,9 +59,7 @@ pub enum KeyRejection {
         current: Option<Revision>,
     },
     /// Another lease holds the key.
-    #[error(
-        "the key {key:?} is locked by lease {lease}, nothing was done: wait, or break the lock; its holder gives the token"
-    )]
+    #[error("the key {key:?} is locked by lease {lease}, nothing was done: wait, or have an operator break the lock")]
     Held {
         /// The key.
         key: Box<str>,

@@ -1,9 +1,7 @@
 //! Counts the work of a command for instances that the command does not name.
 //!
-//! A member admits a command by its view, and the commands in flight can make that command much costlier. The log entry
-//! therefore contains the fan-out that its member has allowed for, and the state machine rejects the entry above that.
-//! So this count decides the results of entries, and **each change of it needs a feature level**.
-//! See docs/adr/0060-cost-of-writes.md.
+//! Entries of version 0.4.0 contain the fan-out that their member has allowed for, and the state machine rejects them
+//! above that. So this count decides the results of entries, and **each change of it needs a feature level**.
 
 mod service_changes;
 

@@ -116,7 +116,7 @@ async fn requirements(call: &Call, request: &SessionRequest) -> Result<Vec<Requi
     {
         return Ok(found);
     }
-    call.wait_for_index(&view, Needs::Readable).await;
+    call.wait_for_index(&view).await;
     requirements_in(call, &view, request)
 }
 

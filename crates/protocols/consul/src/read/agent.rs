@@ -34,7 +34,7 @@ const REASON: &str = "x-consul-reason";
 
 /// Reads the service with an id: on the node of the client, or on any other if only one has it.
 async fn find(call: &Call, id: &str) -> Result<(View, Option<Service>), Refusal> {
-    let Read { view, .. } = read_newest(call, Needs::Changeable).await?;
+    let Read { view, .. } = read_newest(call, Needs::Index).await?;
     lookup::wait_unless_own(call, &view, &call.agent, id).await;
     let service = lookup::service(call, &view, id)?.map(|instance| {
         let ServiceId { node, .. } = ServiceId::of(&instance);
@@ -116,7 +116,7 @@ pub(crate) async fn members(call: Arc<Call>) -> Result<Response, Refusal> {
 
 /// The services on the node of the client, by their ids.
 pub(crate) async fn services(call: Arc<Call>) -> Result<Response, Refusal> {
-    let response = respond_with_list(call, Needs::Readable, |call, view| {
+    let response = respond_with_list(call, Needs::Index, |call, view| {
         with_filter(call, &shapes::AGENT_SERVICE, |filter| {
             let services = services_on(call, view, &call.agent).map(|service| service.agent_json());
             Reply::json(call, &by_id(filter.select(services), "ID", "Service"))
@@ -127,7 +127,7 @@ pub(crate) async fn services(call: Arc<Call>) -> Result<Response, Refusal> {
 
 /// The checks of the node of the client and of its services, by their ids.
 pub(crate) async fn checks(call: Arc<Call>) -> Result<Response, Refusal> {
-    let response = respond_with_list(call, Needs::Readable, |call, view| {
+    let response = respond_with_list(call, Needs::Index, |call, view| {
         with_filter(call, &shapes::CHECK, |filter| {
             let (node, services) = (
                 super::catalog::visible_node(call, view, &call.agent),
@@ -198,7 +198,7 @@ pub(crate) async fn health_by_id(call: Arc<Call>) -> Result<Response, Refusal> {
 pub(crate) async fn health_by_name(call: Arc<Call>) -> Result<Response, Refusal> {
     call.required("Missing service Name")?;
     drop(super::count_lookup(&call, &Topic::health(&call.argument)));
-    let response = respond_with_list(Arc::clone(&call), Needs::Service(&call.argument), |call, view| {
+    let response = respond_with_list(Arc::clone(&call), Needs::Index, |call, view| {
         let name = &call.argument;
         let services: Vec<_> = services_on(call, view, &call.agent)
             .filter(|service| service.name == *name)

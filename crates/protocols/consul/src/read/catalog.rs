@@ -31,7 +31,7 @@ struct NodeServices<T> {
 
 /// The own datacenter, and then the origins of the copies that the client may read.
 pub(crate) async fn datacenters(call: Arc<Call>) -> Result<Response, Refusal> {
-    let response = respond_with_list(call, Needs::Readable, |call, view| {
+    let response = respond_with_list(call, Needs::Index, |call, view| {
         call.check_origin(view)?;
         let (own, entries) = (&*call.shared.datacenter, call.shared.index.entries());
         let readable = (entries.origins.keys()).filter(|(_, service)| view.0.readable().contains(service));

@@ -97,7 +97,7 @@ pub(crate) async fn update(call: Arc<Call>) -> Result<(), Refusal> {
 async fn report(call: &Call, verdict: Verdict, output: &str) -> Result<(), Refusal> {
     // If the renewal fails, the report has the result.
     let renew = || async { Box::pin(renew_early(call, verdict, output)).await.unwrap_or(false) };
-    let is_comparing = || call.shared.index.entries().has_outdated_rows();
+    let is_comparing = || call.shared.index.entries().has_outdated_services();
     tokio::select! {
         biased;
         result = execute(call, |plan| plan_report(plan, verdict, output)) => result,

@@ -139,7 +139,7 @@ async fn authorize_node(plan: &Plan<'_>, name: &str) -> Result<(), Refusal> {
     }
     let key = attributes::node_key(name)?;
     if !view.may_change(&key) {
-        call.wait_for_index(view, Needs::Readable).await;
+        call.wait_for_index(view).await;
         if may_read_node(call, view, name) {
             return Ok(());
         }
@@ -191,7 +191,7 @@ async fn plan_deregistration<'a>(mut plan: Plan<'a>, deregistration: &Deregistra
     // The removal of a service that the client may only read has to be refused, and must not succeed as one of nothing.
     match service_id {
         Some(id) => lookup::wait_unless_own(call, &plan.view, node, id).await,
-        None => call.wait_for_index(&plan.view, Needs::Readable).await,
+        None => call.wait_for_index(&plan.view).await,
     }
     let recorded = lookup::recorded_name(call, &plan.view, node);
     let has_service =

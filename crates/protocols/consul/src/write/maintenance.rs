@@ -82,7 +82,7 @@ async fn plan_node<'a>(mut plan: Plan<'a>, node: &str, reason: Option<String>) -
 /// Ends the maintenance that a check on a node stands for. Other ids have no effect.
 pub(super) async fn remove_check<'a>(mut plan: Plan<'a>, node: &str, check_id: &str) -> Result<Plan<'a>, Refusal> {
     if check_id == NODE_MAINTENANCE {
-        plan.call.wait_for_index(&plan.view, Needs::All).await;
+        plan.call.wait_for_index(&plan.view).await;
         let mut disabled = lookup::keys_on(plan.call, &plan.view, node, None);
         disabled.retain(|key| {
             plan.view

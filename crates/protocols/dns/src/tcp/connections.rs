@@ -12,8 +12,6 @@ use futures::future::AbortHandle;
 use parking_lot::{Mutex, MutexGuard};
 use quorate_registry::CallerKey;
 
-use crate::forwarder::{Room, SCARCE_WAITING_MAX};
-
 /// A limited set of connections. At the limit, the address with the most connections loses the least recently used one.
 #[derive(Debug)]
 pub(super) struct Connections {
@@ -25,7 +23,6 @@ pub(super) struct Connections {
 struct State {
     by_caller: HashMap<CallerKey, BTreeMap<Rank, AbortHandle>>,
     len: usize,
-    busy: usize,
     /// The number of all connections so far.
     added: usize,
     sequence: u64,
@@ -78,19 +75,6 @@ impl Connections {
         self.len_max.saturating_sub(self.state().len)
     }
 
-    /// The room is scarce if most connections are busy, and the caller has more connections than would stay idle.
-    /// The room is never exhausted: after a burst, all connections are busy with queries that need not wait.
-    pub(super) fn room_for(&self, caller: CallerKey) -> Room {
-        let state = self.state();
-        let left = self.len_max.saturating_sub(state.busy);
-        let own = state.by_caller.get(&caller).map_or(0, BTreeMap::len);
-        if state.busy > left && own + SCARCE_WAITING_MAX > left {
-            Room::Scarce
-        } else {
-            Room::Ample
-        }
-    }
-
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock()
     }
@@ -101,7 +85,6 @@ impl Connections {
 impl State {
     fn insert(&mut self, caller: CallerKey, is_busy: bool, abort: AbortHandle) -> Rank {
         (self.len, self.sequence) = (self.len + 1, self.sequence + 1);
-        self.busy += usize::from(is_busy);
         let rank = Rank {
             is_busy,
             sequence: self.sequence,
@@ -118,7 +101,6 @@ impl State {
             self.by_caller.remove(&caller);
         }
         self.len -= 1;
-        self.busy -= usize::from(rank.is_busy);
         Some(abort)
     }
 

@@ -11,26 +11,15 @@ use futures::{
 use tokio::time::{sleep, timeout};
 
 use super::{IDLE_MAX, end_turn};
-use crate::{
-    Dns,
-    forwarder::{Room, Wait},
-    remote_waits::RemoteWaits,
-    server::Place,
-};
+use crate::{Dns, message::Transport, remote_waits::RemoteWaits};
 
 /// The wait after which a query is overtaken. Most lookups of host names end sooner, and keep the order.
 const OVERTAKEN_AFTER: Duration = Duration::from_millis(20);
 
-/// The bytes of unanswered queries. Above half of this, about 300 queries, the room is scarce.
+/// The bytes of unanswered queries: about 600 queries.
 const HELD_LEN_MAX: usize = 24 << 10;
 
-/// Only queries up to this length wait in the last quarter of [`HELD_LEN_MAX`], which they are too few to fill.
-const SHORT_QUERY_LEN_MAX: usize = 128;
-
-struct Query {
-    message: Vec<u8>,
-    wait: Wait,
-}
+type Query = Vec<u8>;
 
 pub(super) struct Pipeline<'a> {
     dns: &'a Dns,
@@ -63,11 +52,11 @@ impl<'a> Pipeline<'a> {
         self.held_len > 0
     }
 
-    /// None if the connection has to be closed. `begin` returns the room of the listener for a new query.
+    /// None if the connection has to be closed. `begin` is called for each new query.
     pub(super) async fn next_response(
         &mut self,
         messages: &mut (impl FusedStream<Item = Vec<u8>> + Unpin),
-        mut begin: impl FnMut() -> Room,
+        mut begin: impl FnMut(),
     ) -> Option<Vec<u8>> {
         loop {
             if self.running.is_empty() {
@@ -76,7 +65,8 @@ impl<'a> Pipeline<'a> {
                     self.start(query);
                 } else if !self.is_closing {
                     let message = timeout(IDLE_MAX, messages.next()).await.ok()??;
-                    self.add(message, begin());
+                    begin();
+                    self.add(message);
                 }
             }
             let count = self.running.len();
@@ -105,7 +95,7 @@ impl<'a> Pipeline<'a> {
                 biased;
                 ended = self.running.next() => {
                     let (query, response) = ended?;
-                    self.held_len -= query.message.len();
+                    self.held_len -= query.len();
                     if response.is_some() {
                         return response;
                     }
@@ -113,7 +103,10 @@ impl<'a> Pipeline<'a> {
                 }
                 Some(next) = reading => match next {
                     Either::Left(postponed) => self.start(postponed),
-                    Either::Right(message) => self.add(message, begin()),
+                    Either::Right(message) => {
+                        begin();
+                        self.add(message);
+                    }
                 }
             }
         }
@@ -131,23 +124,15 @@ impl<'a> Pipeline<'a> {
         }
     }
 
-    fn add(&mut self, message: Vec<u8>, listener_room: Room) {
-        self.held_len += message.len();
-        let room = if self.held_len <= HELD_LEN_MAX / 2 {
-            Room::Ample
-        } else if self.held_len <= HELD_LEN_MAX / 4 * 3 || message.len() <= SHORT_QUERY_LEN_MAX {
-            Room::Scarce
-        } else {
-            Room::Exhausted
-        };
-        let wait = Wait::begin(room.min(listener_room));
-        self.start(Query { message, wait });
+    fn add(&mut self, query: Query) {
+        self.held_len += query.len();
+        self.start(query);
     }
 
     fn start(&mut self, query: Query) {
         let (dns, source) = (self.dns, self.source);
         let responding = async move {
-            let response = dns.respond(&query.message, source, Place::Tcp(query.wait)).await;
+            let response = dns.respond(&query, source, Transport::Tcp).await;
             (query, response)
         };
         self.running.push(self.waits.observe(responding).boxed());

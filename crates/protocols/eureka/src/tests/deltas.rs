@@ -127,7 +127,7 @@ fn removal_has_the_last_data_and_precedes_the_successor_until_it_expires() {
 fn deltas_repair_caches_while_recent_changes_are_missing() {
     let mut catalog = catalog((0..CHANGES_MAX).map(|id| native("shop", &id.to_string(), |_| ())));
     let shop = ReadableServices::matching(["default/shop".parse().unwrap()]);
-    assert!(catalog.history.is_complete(&shop));
+    assert!(catalog.history.is_complete());
     add_and_remove(&mut catalog, native("shop", "last", |_| ()));
     assert!(catalog.history.changes().count() <= CHANGES_MAX);
     assert_eq!(fetch(&catalog, DELTA, &shop)["apps__hashcode"], "UP_16384_REFRESH_1_");
@@ -137,27 +137,6 @@ fn deltas_repair_caches_while_recent_changes_are_missing() {
     );
     catalog.expire(RETENTION);
     assert_eq!(fetch(&catalog, DELTA, &shop)["apps__hashcode"], "UP_16384_");
-}
-
-#[test]
-fn flood_of_another_team_leaves_no_gap_and_displaces_no_change() {
-    for services in [1, 2 * CHANGES_MAX] {
-        let mut catalog = catalog([native("team-b", "kept", |_| ())]);
-        add_and_remove(&mut catalog, native("team-b", "removed", |_| ()));
-        let own = ReadableServices::matching(["default/team-b*".parse().unwrap()]);
-        let seen = |catalog: &Catalog| {
-            let deltas = [DELTA, FULL_DELTA].map(|subject| fetch_xml(catalog, subject, &own));
-            (deltas, catalog.history.gaps.of(&own))
-        };
-        let before = seen(&catalog);
-        for id in 0..2 * CHANGES_MAX {
-            let service = format!("team-a{}", id % services);
-            add_and_remove(&mut catalog, native(&service, &id.to_string(), |_| ()));
-        }
-        catalog.expire(Duration::ZERO);
-        assert_eq!(seen(&catalog), before);
-        assert!(!catalog.history.is_complete(&ReadableServices::All));
-    }
 }
 
 #[test]
@@ -219,7 +198,7 @@ fn removal_leaves_deltas_first_and_full_deltas_later() {
         catalog.expire(now);
         assert!(catalog.version > version, "cached deltas are outdated");
         assert_eq!(catalog.history.removals().count(), count);
-        let gaps = catalog.history.gaps.of(&ReadableServices::All);
+        let gaps = catalog.history.gaps;
         assert_eq!(gaps.application, Some(Duration::ZERO));
         assert_eq!((gaps.change, gaps.removal), (Some(Duration::ZERO), removal));
     }

@@ -128,7 +128,7 @@ impl Services {
                 error::library_error(&status, method.path)
             });
         }
-        let body = ResponseBody::new(body, None, kind, call.recipient(), call.unread_responses().clone());
+        let body = ResponseBody::new(body, None, kind, call.caller(), call.unread_responses().clone());
         Ok(Response::from_parts(head, Body::new(body)))
     }
 }

@@ -159,9 +159,7 @@ fn shared_json_response(call: &Call, JsonParts { mut own, shared }: JsonParts) -
         return json_response(call, own);
     }
     let len = own.len() + shared.len();
-    let unread = call
-        .unread_responses()
-        .hold(call.recipient(), own.into(), shared, false)?;
+    let unread = call.unread_responses().hold(call.caller(), own.into(), shared, false)?;
     Ok(with_json_headers(len, Body::new(unread)))
 }
 

@@ -16,8 +16,8 @@ export const rulesOf = ({ rules, keyRules, mirrorRules }) => [
 ];
 
 /** Offers to force a change that locks the administrators out. @param {Problem} problem @param {() => Promise<unknown>} run */
-const overrule = ({ reason, message }, run) =>
-  reason === "ACCESS_CHANGE_REFUSED" && message.includes("--force") && { label: "Lock the administrators out", run };
+const overrule = ({ reason }, run) =>
+  reason === "ACCESS_CHANGE_REFUSED" && { label: "Lock the administrators out", run };
 
 /** @param {Role[]} roles */
 export async function createToken(roles) {

@@ -102,32 +102,3 @@ fn overload_error_contains_the_retry_delay() {
     };
     assert_eq!(table::retry_after(&status(&error)), Some(retry_after));
 }
-
-#[test]
-fn foreign_messages_have_no_advice_for_native_clients() {
-    let below_minimum = Rejection::BelowMinimum {
-        services: Vec::new(),
-        more: 0,
-    };
-    let others = [
-        Error::Rejected(below_minimum),
-        Error::DeadlineExceeded,
-        Error::NoQuorum { problem: problem() },
-    ];
-    let rejected = rejections()
-        .into_iter()
-        .map(|(rejection, _)| Error::Rejected(rejection));
-    for error in rejected.chain(others) {
-        let message = super::Error::from(error).foreign_message();
-        for native in [
-            " --",
-            "QUORATE_",
-            "force",
-            "take it over",
-            "stale read",
-            "longer timeout",
-        ] {
-            assert!(!message.contains(native), "{message}");
-        }
-    }
-}

@@ -63,7 +63,7 @@ impl TestTurns {
             clock.0.fetch_add(micros, Ordering::Relaxed);
             log.lock().push(caller.get());
         };
-        async move { turns.run(account, 0, &AtomicBool::new(false), pin!(handler)).await }.boxed()
+        async move { turns.run(account, &AtomicBool::new(false), pin!(handler)).await }.boxed()
     }
 
     /// Polls all requests in their order, and removes those that have finished. Returns the caller of each handler that
@@ -83,18 +83,6 @@ fn account(caller: u64) -> Account {
         caller: CallerKey::Token(TokenId::from_random(caller)),
         is_urgent: false,
     }
-}
-
-#[test]
-fn request_in_another_queue_of_its_caller_waits_for_one_round_of_a_flood() {
-    let (test, is_blocked, handler) = (TestTurns::new(), AtomicBool::new(false), pin!(ready(())));
-    let mut flood: Vec<_> = (0..1_000).map(|_| test.request(1, 200)).collect();
-    test.poll(&mut flood);
-    let mut other = pin!(test.turns.run(account(1), 7, &is_blocked, handler));
-    assert_eq!(other.as_mut().now_or_never(), None, "a queue has no budget of its own");
-    test.start_round();
-    assert_eq!(other.now_or_never(), Some(()));
-    assert!((1..100).contains(&test.poll(&mut flood).len()));
 }
 
 #[test]
@@ -209,7 +197,7 @@ fn blocked_handler_has_no_account() {
         is_blocked.store(true, Ordering::Relaxed);
         pending::<()>().await;
     });
-    let mut running = pin!(test.turns.run(account(1), 0, &is_blocked, handler));
+    let mut running = pin!(test.turns.run(account(1), &is_blocked, handler));
     assert!(running.as_mut().now_or_never().is_none());
     test.start_round();
     assert!(test.turns.state().accounts.is_empty());

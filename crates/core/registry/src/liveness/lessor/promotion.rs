@@ -6,8 +6,10 @@ use std::{
 };
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
-use quorate_consensus::{RenewalSnapshot, VoterSets};
+use quorate_consensus::VoterSets;
 use quorate_model::{Leadership, MemberId};
+use quorate_peers::PeerClient;
+use quorate_peers::RenewalSnapshot;
 use tokio::time::{Instant, sleep};
 
 use super::{LEASES_PER_CHUNK, Shared, table::ReportSource};
@@ -90,7 +92,10 @@ impl Shared {
     /// Queries a voter until it responds. A voter that follows a later leader never does.
     async fn pull_from(&self, id: MemberId, leadership: Leadership) -> (MemberId, RenewalSnapshot) {
         loop {
-            if let Some(Ok(snapshot)) = self.consensus.pull_renewals(id, leadership, PULL_TIMEOUT).await {
+            if let Some(Ok(snapshot)) = PeerClient::new(&self.consensus)
+                .pull_renewals(id, leadership, PULL_TIMEOUT)
+                .await
+            {
                 return (id, snapshot);
             }
             sleep(RETRY_AFTER).await;

@@ -8,8 +8,9 @@ use std::{
 };
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
-use quorate_consensus::RenewalError;
 use quorate_model::{LeaseId, Load, MemberId, Renewal};
+use quorate_peers::PeerClient;
+use quorate_peers::RenewalError;
 use tokio::{
     sync::{mpsc, oneshot},
     task::yield_now,
@@ -327,7 +328,9 @@ impl RenewalBatch {
         if leader == shared.consensus.identity().member_id {
             return shared.renew_as_leader(self.leases.clone(), age, time).await;
         }
-        shared.consensus.request_renewals(leader, &self.leases, age, time).await
+        PeerClient::new(&shared.consensus)
+            .request_renewals(leader, &self.leases, age, time)
+            .await
     }
 }
 

@@ -7,8 +7,10 @@ use std::{
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use parking_lot::Mutex;
-use quorate_consensus::{RenewalReplication, RenewalTable, ReplicationOutcome, runtime::sleep_to_tick};
+use quorate_consensus::runtime::sleep_to_tick;
 use quorate_model::{Leadership, LeaseId, MemberId};
+use quorate_peers::PeerClient;
+use quorate_peers::{RenewalReplication, RenewalTable, ReplicationOutcome};
 use tokio::{
     sync::watch,
     time::{sleep, timeout},
@@ -264,9 +266,7 @@ impl MemberStream<'_> {
             MessageKind::AllUpdates { index } => Some(index),
             MessageKind::SomeUpdates | MessageKind::TablePart | MessageKind::LastTablePart => None,
         };
-        let outcome = self
-            .shared
-            .consensus
+        let outcome = PeerClient::new(&self.shared.consensus)
             .replicate_renewals(self.member, &message, REPLICATE_TIMEOUT)
             .await;
         match outcome {

@@ -23,8 +23,8 @@ use std::{
     time::Duration,
 };
 
-use quorate_consensus::{LastRenewal, RenewalReplication, RenewalTable, ReplicationOutcome};
 use quorate_model::{Leadership, LeaseId, Load, Revision};
+use quorate_peers::{LastRenewal, RenewalReplication, RenewalTable, ReplicationOutcome};
 use quorate_state::{LeaseRecord, State, lease_revision};
 
 use super::{

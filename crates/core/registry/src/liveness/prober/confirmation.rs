@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use quorate_consensus::{Consensus, ProbeHandler, ProbeOutcome, ProbeRequest, Substitutes};
+use quorate_consensus::Consensus;
 use quorate_model::{LogIndex, MemberId, assigned_probers};
+use quorate_peers::PeerClient;
+use quorate_peers::{ProbeHandler, ProbeOutcome, ProbeRequest, Substitutes};
 use quorate_prober::{CONFIRMING_MEMBERS, CheckTarget, Confirmation, PROBES_MAX, Peers, ProbeClient};
 use tokio::sync::{Semaphore, oneshot};
 
@@ -55,7 +57,7 @@ impl Peers for Confirmations {
             revision: target.instance.modify_revision(),
         };
         Box::pin(async move {
-            match self.consensus.request_probe(member, request).await {
+            match PeerClient::new(&self.consensus).request_probe(member, request).await {
                 Ok(Some((verdict, output))) => Confirmation::Responded(verdict, output),
                 Ok(None) => Confirmation::NoResponse,
                 Err(problem) => {

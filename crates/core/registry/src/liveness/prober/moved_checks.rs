@@ -6,8 +6,10 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use parking_lot::{Mutex, MutexGuard};
-use quorate_consensus::{Consensus, Substitutes};
+use quorate_consensus::Consensus;
 use quorate_model::{CheckName, Clock, InstanceKey, MemberId};
+use quorate_peers::PeerClient;
+use quorate_peers::Substitutes;
 use tokio::time::{sleep, timeout};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -95,7 +97,12 @@ impl MovedChecks {
             }
             self.note_announcement(own, moved.clone());
             let others = consensus.status().members.into_iter().filter(|member| member.id != own);
-            let send = |member| timeout(ANNOUNCE_INTERVAL, consensus.announce_moved_checks(member, &moved));
+            let send = |member| {
+                timeout(
+                    ANNOUNCE_INTERVAL,
+                    PeerClient::new(&consensus).announce_moved_checks(member, &moved),
+                )
+            };
             let sending = join_all(others.map(|member| send(member.id)));
             // Failures need no handling: announcements are repeated, and expire.
             sending.await;

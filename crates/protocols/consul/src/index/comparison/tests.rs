@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use proptest::{collection::vec, prelude::*};
 use quorate_model::{Endpoint, InstanceKey, ReadableServices, Resync, Revision, WatchScope};
-use quorate_registry::{CatalogChange, ChangeBatch, NeededServices};
+use quorate_registry::{CatalogChange, ChangeBatch};
 use quorate_state::{Command, Mutation, State};
 use tokio::sync::{oneshot, watch};
 
@@ -90,14 +90,14 @@ impl Member {
             self.queue.drain(..count.min(self.queue.len())).collect(),
             self.catalog(),
         );
-        (self.entries).apply_pulled(CatalogChange::Batches(batches), || state, Duration::ZERO);
+        (self.entries).apply_pulled(&CatalogChange::Batches(batches), || state.clone(), Duration::ZERO);
     }
 
     fn replace(&mut self) {
         let state = self.catalog();
         self.queue.clear();
         self.entries.pulled_at = state.revision();
-        (self.entries).apply_pulled(CatalogChange::Replaced, || state, Duration::ZERO);
+        (self.entries).apply_pulled(&CatalogChange::Replaced, || state.clone(), Duration::ZERO);
     }
 
     fn compare(&mut self) {
@@ -122,10 +122,6 @@ impl Member {
     fn rows(&self) -> [Vec<InstanceKey>; 2] {
         NODES.map(|node| self.entries.nodes.get(node, None).cloned().collect())
     }
-
-    fn has_row(&self, service: &str) -> bool {
-        self.rows().concat().iter().any(|key| key.service.as_str() == service)
-    }
 }
 
 fn service_key(name: &str) -> ServiceKey {
@@ -149,34 +145,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 }
 
 #[test]
-fn changes_requests_and_queries_of_other_services_continue_during_a_long_comparison() {
-    let mut member = Member::new();
-    let queries = ["b", "z"].map(|name| member.query(&Topic::health(name)).unwrap());
-    for service in (0..STEP_LEN).map(|it| format!("a{it}")).chain(["z".to_owned()]) {
-        member.write(&service, "1", Some(0), false);
-    }
-    member.pull(usize::MAX);
-    assert_eq!(queries.each_ref().map(|it| it.has_changed().unwrap()), [false, true]);
-
-    member.write("b", "1", Some(0), true);
-    member.pull(1);
-    assert!(queries[0].has_changed().unwrap() && member.has_row("b"));
-
-    let state = member.catalog();
-    let mut requests = ["b", "z", "*"].map(|pattern| {
-        let among = ReadableServices::matching([format!("default/{pattern}").parse().unwrap()]);
-        let (sender, receiver) = oneshot::channel();
-        let returned = (member.entries.outdated).wait(NeededServices::all_of(among), sender, &state);
-        returned.is_none().then_some(receiver)
-    });
-    member.compare();
-    let released = requests.each_mut().map(|it| Some(it.as_mut()?.try_recv().is_ok()));
-    assert_eq!(released, [None, Some(true), Some(false)]);
-    assert!(member.has_row("z") && member.entries.has_outdated_services());
-}
-
-#[test]
-fn override_of_a_namespace_delays_no_request_and_its_reversal_wakes_queries() {
+fn override_of_a_namespace_and_its_reversal_wake_queries() {
     let mut member = Member::new();
     member.write("web", "1", Some(0), true);
     member.replace();
@@ -187,10 +156,10 @@ fn override_of_a_namespace_delays_no_request_and_its_reversal_wakes_queries() {
         member.apply(&command, Some(WatchScope::Namespace(SERVICES.clone())));
         member.pull(1);
         assert_eq!(queries.each_ref().map(|it| it.has_changed().unwrap()), [true, false]);
-        assert!(member.entries.has_outdated_services() && !member.entries.has_outdated_rows());
+        assert!(member.entries.has_outdated_services());
     }
     member.compare();
-    assert!(member.entries.is_idle());
+    assert!(!member.entries.has_outdated_services());
 }
 
 /// The revision at which a part of the state has last changed.
@@ -239,7 +208,7 @@ proptest! {
             // A client that has just read the pulled revision.
             let known = history.iter().rfind(|it| it.revision() <= member.entries.pulled_at).unwrap();
             for name in ["a", "b", "c"] {
-                if member.entries.outdated.get_mut(&service_key(name)).is_some() {
+                if member.entries.has_outdated_services() {
                     // The read waits for the comparison.
                     continue;
                 }

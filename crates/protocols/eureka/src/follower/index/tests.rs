@@ -45,7 +45,7 @@ fn standby_copies(numbers: std::ops::Range<usize>) -> Command {
 
 async fn pull(index: &mut Index, state: &State, pulled: CatalogChange) {
     index
-        .apply_pulled(pulled, &ReadableCatalog::of_state(state.clone()))
+        .apply_pulled(&pulled, &ReadableCatalog::of_state(state.clone()))
         .await;
 }
 
@@ -71,30 +71,24 @@ async fn change_before_a_compared_failover_is_not_replayed() {
     let mut index = Index::new(Arc::new(StoppedClock));
     pull(&mut index, &state, CatalogChange::Replaced).await;
 
-    // Only the second and the third entry change the whole service.
-    let ahead = [deregister("a", None), deregister("b", None), local("a")].map(|it| apply_to(&mut state, &it));
-    index.compare_outdated(&ReadableCatalog::of_state(state.clone())).await;
+    let pulled = ["a", "b"].map(|id| apply_to(&mut state, &deregister(id, None)));
+    // The comparison is ahead of this change.
+    let ahead = [apply_to(&mut state, &local("a"))];
+    pull(&mut index, &state, CatalogChange::Batches(pulled.into())).await;
     assert_eq!(serving(&index), ["a"]);
     pull(&mut index, &state, CatalogChange::Batches(ahead.into())).await;
     assert_eq!(serving(&index), ["a"]);
-    assert!(index.outdated().is_empty());
 
     // A later failover shows only as a whole.
     let later = apply_to(&mut state, &deregister("a", None));
     pull(&mut index, &state, CatalogChange::Batches(vec![later])).await;
-    assert_eq!(serving(&index), ["a"]);
-    index.compare_outdated(&ReadableCatalog::of_state(state)).await;
     assert_eq!(serving(&index).len(), COPIES);
 }
 
 #[tokio::test]
-async fn unlisted_changes_are_found_and_leave_a_gap_only_in_their_service_if_they_follow_each_other() {
+async fn unlisted_changes_are_found_and_leave_a_gap_only_if_instances_may_have_come_and_gone() {
     let of_web = Resync::Scope(WatchScope::Service(web()));
-    for (scope, ids, has_gap) in [
-        (&of_web, &["a"][..], false),
-        (&of_web, &["a", "b"], true),
-        (&Resync::All, &["a", "b"], false),
-    ] {
+    for (scope, ids, has_gap) in [(&of_web, ["a", "b"], true), (&Resync::All, ["a", "b"], false)] {
         let (mut state, mut index) = (Node::bootstrapped().state, Index::new(Arc::new(StoppedClock)));
         pull(&mut index, &state, CatalogChange::Replaced).await;
         let unlisted = ids.iter().map(|id| ChangeBatch {
@@ -104,13 +98,7 @@ async fn unlisted_changes_are_found_and_leave_a_gap_only_in_their_service_if_the
         });
         let pulled = CatalogChange::Batches(unlisted.collect());
         pull(&mut index, &state, pulled).await;
-        index.compare_outdated(&ReadableCatalog::of_state(state)).await;
         assert_eq!(serving(&index), ids);
-        let gaps = |pattern: &str| {
-            let readable = ReadableServices::matching([pattern.parse().unwrap()]);
-            index.catalog().history.gaps.of(&readable)
-        };
-        assert_eq!(gaps("default/web").removal.is_some(), has_gap);
-        assert_eq!(gaps("default/other"), Gaps::default());
+        assert_eq!(index.catalog().history.gaps.removal.is_some(), has_gap);
     }
 }

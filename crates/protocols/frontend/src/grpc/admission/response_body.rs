@@ -16,9 +16,9 @@ use http::{
 };
 use http_body_util::StreamBody;
 use hyper::body::{Body as HttpBody, Frame};
-use quorate_gateway::{Call, PIECE_LEN_MIN, Recipient, Unread, UnreadResponses};
+use quorate_gateway::{Call, PIECE_LEN_MIN, Unread, UnreadResponses};
 use quorate_proto::status::{REASON_KEY, Reason};
-use quorate_registry::Share;
+use quorate_registry::{CallerKey, Share};
 use tonic::{Code, Status, codegen::StdError, metadata::GRPC_CONTENT_TYPE};
 
 use crate::grpc::{
@@ -31,9 +31,6 @@ pub(crate) const MAX_RESPONSE_BYTES: &str = "quorate-max-response-bytes";
 
 /// The default limit of gRPC clients for a message.
 const DEFAULT_LEN_MAX: usize = 4 << 20;
-
-/// Clients with this user agent have no limit: the Rust SDK accepts 64 MiB, and does not send the header.
-const SDK_AGENT: &str = "tonic/";
 
 /// Processor time for sending a response, in nanoseconds for each byte.
 const NANOS_PER_RESPONSE_BYTE: u64 = 1;
@@ -59,7 +56,7 @@ pub(super) struct ResponseBody<B> {
     inner: B,
     shared: Bytes,
     kind: ResponseKind,
-    recipient: Recipient,
+    caller: CallerKey,
     responses: Arc<UnreadResponses>,
     /// The message that is being sent in pieces.
     unread: Option<Unread>,
@@ -69,14 +66,9 @@ pub(super) struct ResponseBody<B> {
 /// The maximum length of the response that a client accepts, according to its request headers.
 pub(in crate::grpc) fn len_max(headers: &HeaderMap) -> usize {
     let requested = headers.get(MAX_RESPONSE_BYTES).and_then(|bytes| bytes.to_str().ok());
-    if let Some(len_max) = requested.and_then(|bytes| bytes.parse().ok()) {
-        return len_max;
-    }
-    let agent = headers.get(USER_AGENT).and_then(|agent| agent.to_str().ok());
-    if agent.is_some_and(|agent| agent.contains(SDK_AGENT)) {
-        return usize::MAX;
-    }
-    DEFAULT_LEN_MAX
+    requested
+        .and_then(|bytes| bytes.parse().ok())
+        .unwrap_or(DEFAULT_LEN_MAX)
 }
 
 /// A successful response. Its message consists of `own` and of the encoded fields in `shared`, which protobuf merges.
@@ -103,7 +95,7 @@ pub(in crate::grpc) fn unary_response(
     let frames = [Frame::data(Bytes::from(message)), Frame::trailers(success)];
     let frames = StreamBody::new(futures::stream::iter(frames.map(Ok::<_, Infallible>)));
     let (kind, unread) = (ResponseKind::Unary(len_max), Arc::clone(call.unread_responses()));
-    let body = ResponseBody::new(frames, shared, kind, call.recipient(), unread);
+    let body = ResponseBody::new(frames, shared, kind, call.caller(), unread);
     let mut response = Response::new(axum::body::Body::new(body));
     response.headers_mut().insert(CONTENT_TYPE, GRPC_CONTENT_TYPE);
     response
@@ -116,14 +108,14 @@ impl<B> ResponseBody<B> {
         inner: B,
         shared: Option<SharedFields>,
         kind: ResponseKind,
-        recipient: Recipient,
+        caller: CallerKey,
         responses: Arc<UnreadResponses>,
     ) -> Self {
         Self {
             inner,
             shared: shared.map_or_default(|SharedFields(bytes)| bytes),
             kind,
-            recipient,
+            caller,
             responses,
             unread: None,
             is_refused: false,
@@ -150,7 +142,7 @@ impl<B> ResponseBody<B> {
             ResponseKind::Unary(_) | ResponseKind::Stream { .. } => message,
         };
         let is_stream = matches!(self.kind, ResponseKind::Stream { .. });
-        self.unread = Some(self.responses.hold(self.recipient, own, shared, is_stream)?);
+        self.unread = Some(self.responses.hold(self.caller, own, shared, is_stream)?);
         Ok(())
     }
 }

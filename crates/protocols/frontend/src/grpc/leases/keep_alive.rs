@@ -219,7 +219,7 @@ async fn renew_all(registry: &CallerRegistry, frames: Vec<ParsedFrame>, is_routi
             });
             responses.collect()
         }
-        Err(error @ Error::Unauthenticated { .. }) => vec![Err(status(error))],
+        Err(error @ (Error::NoToken | Error::Unauthenticated { .. })) => vec![Err(status(error))],
         Err(error) => {
             let header = response::header(registry.status().header);
             let failure = Reason::of(&status(error)).word();

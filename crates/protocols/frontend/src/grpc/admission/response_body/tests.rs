@@ -16,12 +16,8 @@ const MIB: usize = 1 << 20;
 
 type TestBody = ResponseBody<StreamBody<stream::Iter<std::vec::IntoIter<Result<Frame<Bytes>, Infallible>>>>>;
 
-fn recipient(caller: CallerKey) -> Recipient {
-    Recipient { caller, address: None }
-}
-
 fn responses(len_max: usize) -> Arc<UnreadResponses> {
-    Arc::new(UnreadResponses::new(len_max, Arc::default()))
+    Arc::new(UnreadResponses::new(len_max, &Arc::default()))
 }
 
 /// A message of `len` bytes, with its prefix.
@@ -40,7 +36,7 @@ fn body(message: Bytes, shared: Option<Bytes>, kind: ResponseKind, responses: &A
         inner,
         shared.map(SharedFields),
         kind,
-        recipient(CallerKey::Unknown),
+        CallerKey::Unknown,
         Arc::clone(responses),
     )
 }
@@ -54,7 +50,7 @@ fn hold_shared(
     caller: CallerKey,
     bytes: impl Into<Bytes>,
 ) -> Result<Unread, quorate_gateway::Error> {
-    responses.hold(recipient(caller), Bytes::new(), bytes.into(), false)
+    responses.hold(caller, Bytes::new(), bytes.into(), false)
 }
 
 /// The next piece, which must be ready.
@@ -158,31 +154,6 @@ fn cached_bytes_count_only_while_a_response_has_them() {
 }
 
 #[test]
-fn reserve_serves_only_callers_with_few_unread_bytes() {
-    let responses = responses(8 * MIB);
-    let hold = |caller, len| hold_shared(&responses, caller, vec![0; len]);
-    let _all = hold(CallerKey::Administrator, 8 * MIB).unwrap();
-    assert!(hold(CallerKey::Administrator, MIB / 2).is_err());
-    assert!(
-        hold(CallerKey::Unknown, 2 * MIB).is_err(),
-        "one response took the whole reserve"
-    );
-    let _reserved = hold(CallerKey::Unknown, MIB / 2).unwrap();
-    assert!(hold(CallerKey::Unknown, MIB / 2).is_err());
-}
-
-#[test]
-fn shared_bytes_count_towards_the_caller_that_does_not_read() {
-    let (responses, mut stalled) = (responses(8 * MIB), Vec::new());
-    for _ in 0..20 {
-        let bytes = Bytes::from(vec![0; MIB]);
-        let _read = hold_shared(&responses, CallerKey::Administrator, bytes.clone()).unwrap();
-        stalled.extend(hold_shared(&responses, CallerKey::Unknown, bytes));
-    }
-    assert_eq!(stalled.len(), 6);
-}
-
-#[test]
 fn shared_bytes_of_one_caller_leave_memory_for_others() {
     let responses = responses(8 * MIB);
     let held: Vec<_> =
@@ -243,11 +214,11 @@ async fn only_long_messages_of_the_same_caller_wait_for_its_unread_streams() {
     let responses = responses(8 * MIB);
     let hold = |_| {
         responses
-            .hold(recipient(CallerKey::Unknown), message(MIB), Bytes::new(), true)
+            .hold(CallerKey::Unknown, message(MIB), Bytes::new(), true)
             .unwrap()
     };
     let unread: Vec<_> = (0..10).map(hold).collect();
-    let wait = |caller, len| Box::pin(responses.wait_for_stream_memory(recipient(caller), len));
+    let wait = |caller, len| Box::pin(responses.wait_for_stream_memory(caller, len));
     wait(CallerKey::Unknown, 1_000).now_or_never().unwrap().unwrap();
     wait(CallerKey::Administrator, MIB / 4).now_or_never().unwrap().unwrap();
     next_piece(&mut unary(message(MIB), &responses));
@@ -268,7 +239,6 @@ fn response_longer_than_the_client_accepts_is_rejected_with_advice() {
     for (headers, is_accepted) in [
         (HeaderMap::new(), false),
         (headers("user-agent", "grpc-go/1.80.0"), false),
-        (headers("user-agent", "tonic/0.14.9"), true),
         (headers(MAX_RESPONSE_BYTES, "5242880"), true),
         (headers(MAX_RESPONSE_BYTES, "5242879"), false),
         (headers(MAX_RESPONSE_BYTES, "much"), false),
