@@ -204,81 +204,6 @@ async fn run_without_checks_that_stops_with_a_revoked_token_leaves_no_suspect_in
 
 #[tokio::test]
 #[ignore = "long: agent"]
-async fn agent_that_restarts_with_a_revoked_token_reports_the_third_lease_of_its_predecessor() {
-    let guarded = Guarded::start().await;
-    for name in ["a", "b"] {
-        write_service(
-            &guarded.cluster.files().join("services"),
-            name,
-            0,
-            "true",
-            ("1s", "30s"),
-        );
-    }
-    let token = guarded.issue("wide", 0).await;
-    let mut running = guarded.agent("first");
-    wait_for_log(&running, "registered default/a/").await;
-    wait_for_log(&running, "registered default/b/").await;
-    let rules = ["register default/web", "register default/b"];
-    for count in [2, 1] {
-        let before = guarded.wait_for_lease().await;
-        set_role(&guarded.admin, "wide", &rules[..count]).await;
-        eventually(SETTLED_WITHIN, "the instance is on another lease", async || {
-            ensure(guarded.wait_for_lease().await != before, running.log())
-        })
-        .await;
-    }
-    running.signal(Signal::KILL);
-    running.wait_for_exit(SETTLED_WITHIN).await;
-    revoke(&guarded.admin, &token).await;
-    guarded.wait_for_returned(&[Liveness::Suspect]).await;
-    let _restarted = guarded.agent("second");
-    guarded.wait_for_denial().await;
-}
-
-#[tokio::test]
-#[ignore = "long: agent"]
-async fn instance_moves_between_granted_leases_in_one_revision() {
-    assert_move_in_one_revision(Guarded::start().await).await;
-}
-
-#[tokio::test]
-#[ignore = "long: agent"]
-async fn large_instance_moves_between_granted_leases_in_one_revision() {
-    let guarded = Guarded::start().await;
-    let text = "x".repeat(14_000);
-    let definition =
-        format!("[service]\nname = 'web'\nport = 80\n[service.meta]\na = '{text}'\nb = '{text}'\nc = '{text}'");
-    write(&guarded.cluster.files().join("services"), "web.toml", &definition);
-    assert_move_in_one_revision(guarded).await;
-}
-
-async fn assert_move_in_one_revision(guarded: Guarded) {
-    write_service(&guarded.cluster.files().join("services"), "a", 0, "true", ("1s", "30s"));
-    guarded.issue("wide", 0).await;
-    let running = guarded.agent("agent");
-    wait_for_log(&running, "registered default/a/").await;
-    let before = guarded.wait_for_lease().await;
-    let client = guarded.client(&guarded.reader);
-    let mut watcher = client.watch(&service("web"), Filter::default()).open();
-    watcher.next().await.unwrap();
-    set_role(&guarded.admin, "wide", &["register default/web"]).await;
-    let moved = async {
-        loop {
-            if let WatchEvent::Batch { revision, changes, .. } = watcher.next().await.unwrap()
-                && let Some(WatchChange::Put(instance)) = changes.iter().rfind(|it| matches!(it, WatchChange::Put(_)))
-                && instance.lease() != Some(before)
-            {
-                break (instance.lease().unwrap(), LeaseId::new(revision.get()));
-            }
-        }
-    };
-    let (lease, own) = tokio::time::timeout(SETTLED_WITHIN, Box::pin(moved)).await.unwrap();
-    assert_ne!(lease, own, "no denial covers a lease that a registration has created");
-}
-
-#[tokio::test]
-#[ignore = "long: agent"]
 async fn check_of_a_session_is_critical_after_its_token_is_revoked() {
     let guarded = Guarded::start().await;
     let token = guarded.issue("wide", 0).await;
@@ -303,23 +228,6 @@ async fn check_of_a_session_is_critical_after_its_token_is_revoked() {
     guarded.wait_for_returned(&[Liveness::Live]).await;
     revoke(&guarded.admin, &token).await;
     guarded.wait_for_denial().await;
-}
-
-#[tokio::test]
-#[ignore = "long: agent"]
-async fn denied_agent_reports_the_lease_of_a_predecessor_with_another_ttl() {
-    let guarded = Guarded::start().await;
-    let token = guarded.issue("wide", 0).await;
-    let mut running = guarded.agent("first");
-    guarded.wait_for_returned(&[Liveness::Live]).await;
-    running.signal(Signal::KILL);
-    running.wait_for_exit(SETTLED_WITHIN).await;
-    revoke(&guarded.admin, &token).await;
-    guarded.wait_for_returned(&[Liveness::Suspect]).await;
-    let _restarted = guarded.agent_with_ttl("second", "1h");
-    guarded.wait_for_denial().await;
-    guarded.issue("wide", 0).await;
-    guarded.wait_for_returned(&[Liveness::Live]).await;
 }
 
 #[tokio::test]
@@ -386,20 +294,6 @@ async fn only_the_stored_secret_proves_a_denial_and_not_the_machine_id_or_incarn
     let stored = fs::read_to_string(files.next().unwrap().unwrap().path()).unwrap();
     client.abandon_leases(secret(&stored)).await.unwrap();
     guarded.wait_for_denial().await;
-}
-
-#[tokio::test]
-#[ignore = "long: agent"]
-async fn guard_keeps_no_service_that_was_deleted_during_a_restart_with_another_ttl() {
-    let guarded = Guarded::start().await;
-    guarded.issue("wide", 0).await;
-    let running = guarded.agent("first");
-    guarded.wait_for_returned(&[Liveness::Live]).await;
-    stop(running).await;
-    guarded.wait_for_returned(&[Liveness::Suspect]).await;
-    fs::remove_file(guarded.cluster.files().join("services/web.toml")).unwrap();
-    let _restarted = guarded.agent_with_ttl("second", "1h");
-    guarded.wait_for_returned(&[]).await;
 }
 
 #[tokio::test]

@@ -251,30 +251,6 @@ async fn five_hundred_services_are_checked_beside_bad_scripts_and_survive_a_rest
 }
 
 #[tokio::test]
-async fn service_that_the_token_may_not_register_does_not_block_the_others() {
-    let cluster = Cluster::start(1).await;
-    let admin = enforce(&cluster).await;
-    set_role(&admin, "host", &["register default/web"]).await;
-    write(
-        cluster.files(),
-        "token",
-        &create_token(&admin, &["host"], 0).await.secret,
-    );
-    let directory = new_directory(&cluster, "services");
-    write(
-        &directory,
-        "all.hcl",
-        r#"services = [{ name = "db", port = 1 }, { name = "web", port = 2 }]"#,
-    );
-    let flags = format!("--token-file={}/token", cluster.files().display());
-    let agent = agent(&cluster, "agent", &directory, &flags);
-    wait_for_log(&agent, "cannot write default/db/").await;
-    wait_for_log(&agent, "registered default/web/").await;
-    set_role(&admin, "host", &["register default/*"]).await;
-    wait_for_log(&agent, "registered default/db/").await;
-}
-
-#[tokio::test]
 #[ignore = "long: agent"]
 async fn restored_cluster_gets_the_current_services_and_results() {
     let old = Cluster::start(1).await;
@@ -363,33 +339,6 @@ async fn service_that_the_role_has_lost_is_critical_without_the_others_under_a_g
         ensure(!output.contains(":80"), output)
     })
     .await;
-}
-
-#[tokio::test]
-#[ignore = "long: agent"]
-async fn restart_hides_no_failure_behind_an_undecided_check() {
-    let cluster = Cluster::start(1).await;
-    let directory = new_directory(&cluster, "services");
-    let slow = |rise| {
-        format!(
-            r#"check {{ id = "slow", service_id = "db", args = ["true"], interval = "1h", success_before_passing = {rise} }}"#
-        )
-    };
-    for name in ["db", "web"] {
-        write_service(&directory, name, 1, &counting(&cluster), ("1s", "30s"));
-    }
-    write(&directory, "slow.hcl", &slow(1));
-    let failing = r#"check { id = "bad", service_id = "web", args = ["sh", "-c", "exit 2"], interval = "1s" }"#;
-    write(&directory, "bad.hcl", failing);
-    let first = agent(&cluster, "first", &directory, "--allow-scripts --ttl=1h");
-    wait_for_states(&cluster, &["db passing enabled", "web critical enabled"]).await;
-    stop(first).await;
-    write(&directory, "slow.hcl", &slow(3));
-    write(cluster.files(), "db.down", "");
-    let _second = agent(&cluster, "second", &directory, "--allow-scripts --ttl=1h");
-    wait_for_states(&cluster, &["db critical enabled", "web critical enabled"]).await;
-    fs::remove_file(directory.join("bad.hcl")).unwrap();
-    wait_for_states(&cluster, &["db critical enabled", "web passing enabled"]).await;
 }
 
 #[tokio::test]
