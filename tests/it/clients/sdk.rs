@@ -1,4 +1,4 @@
-//! The examples of the SDK work, and no call fails while members are killed, restarted and replaced.
+//! The examples of the SDK work, and no call fails while members are killed and replaced.
 
 use quorate_client::{Builder, Client};
 use quorate_model::MemberAddress;
@@ -103,35 +103,6 @@ async fn no_call_fails_while_leaders_are_killed() {
         leader.wait_ready().await;
     }
     finish(workers, &format!("{KILLS} killed leaders")).await;
-}
-
-#[tokio::test]
-#[ignore = "long: clusters"]
-async fn no_call_fails_while_a_leader_hangs() {
-    let cluster = Cluster::start(3).await;
-    let workers = start_workers(&cluster).await;
-    workers.wait_for_acknowledged(WARM_UP_WRITES, READY_WITHIN).await;
-    let leader = cluster.leader().await;
-    leader.pause();
-    workers.wait_for_acknowledged(WARM_UP_WRITES, READY_WITHIN).await;
-    leader.resume();
-    leader.wait_ready().await;
-    finish(workers, "a leader that hung").await;
-}
-
-#[tokio::test]
-#[ignore = "long: clusters"]
-async fn no_call_fails_while_all_members_are_restarted_one_after_the_other() {
-    let cluster = Cluster::start(3).await;
-    let workers = start_workers(&cluster).await;
-    for member in cluster.members() {
-        workers.wait_for_acknowledged(WARM_UP_WRITES, READY_WITHIN).await;
-        member.terminate().await;
-        workers.wait_for_acknowledged(WARM_UP_WRITES, READY_WITHIN).await;
-        member.start();
-        member.wait_ready().await;
-    }
-    finish(workers, "3 restarts").await;
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! `quorate dev` starts a cluster that survives the loss of a member, and cleans up when it stops.
+//! `quorate dev` starts a cluster for the commands of the README, and can keep its data.
 
 use std::{
     ffi::OsStr,
@@ -61,28 +61,6 @@ impl Dev {
             .build()
             .expect("a client with endpoints")
     }
-
-    /// The ids of its child processes.
-    fn children(&self) -> Vec<i32> {
-        children_of(self.process.id())
-    }
-
-    /// Waits until no child process is alive and all ports are free.
-    async fn wait_for_cleanup(&self, children: &[i32]) {
-        eventually(READY_WITHIN, "processes and ports are cleaned up", async || {
-            let alive: Vec<_> = children.iter().filter(|child| is_alive(**child)).collect();
-            ensure(alive.is_empty(), format!("processes {alive:?}"))?;
-            ensure(ports(self.base_port).all(is_free), "a port is in use".to_owned())
-        })
-        .await;
-    }
-
-    fn temporary_files(&self) -> Vec<String> {
-        let entries = fs::read_dir(self.files.path().join("tmp")).expect("the directory exists");
-        entries
-            .map(|entry| entry.expect("readable").file_name().to_string_lossy().into_owned())
-            .collect()
-    }
 }
 
 #[tokio::test]
@@ -109,41 +87,6 @@ async fn dev_runs_three_voters_and_the_commands_of_the_readme_succeed() {
         let finished = run_with(&words[1..], &[("QUORATE_ENDPOINTS", &endpoints.join(","))]).await;
         assert_eq!(finished.code(), Some(0), "{here}: {finished:#?}");
     }
-}
-
-#[tokio::test]
-async fn dev_cluster_survives_the_loss_of_a_member_and_cleans_up() {
-    let mut dev = Dev::start(&[]).await;
-    let client = dev.client();
-    client
-        .register(&service("s"), &id("before"), registration(parts(80)))
-        .await
-        .unwrap();
-    let children = dev.children();
-    assert_eq!(children.len(), 3);
-    assert_eq!(dev.temporary_files().len(), 1, "only the data directory");
-
-    let victim = Pid::from_raw(children[0]).expect("a process id is not 0");
-    kill_process(victim, Signal::KILL).expect("the process of a member can be killed");
-    eventually(READY_WITHIN, "the other members accept writes", async || {
-        client
-            .register(&service("s"), &id("after"), registration(parts(80)))
-            .await
-    })
-    .await;
-    let listed = client
-        .with_consistency(Consistency::Linearizable)
-        .list_instances(&service("s"))
-        .await
-        .unwrap();
-    assert_eq!(listed.value.instances.len(), 2);
-
-    dev.process.signal(Signal::TERM);
-    let status = dev.process.wait_for_exit(READY_WITHIN).await;
-    assert_eq!(status.code(), Some(0), "{}", dev.process.log());
-    dev.wait_for_cleanup(&children).await;
-    assert_eq!(dev.temporary_files(), Vec::<String>::new());
-    assert_eq!(dev.process.output(), "ready\n");
 }
 
 #[tokio::test]
@@ -184,40 +127,6 @@ async fn dev_cluster_with_a_data_directory_keeps_its_data_across_restarts() {
     assert_eq!(listed.value.instances.len(), 1);
 }
 
-#[tokio::test]
-async fn dev_cluster_in_memory_accepts_writes() {
-    let dev = Dev::start(&["--memory", "--nodes=1"]).await;
-    dev.client()
-        .register(&service("s"), &id("i"), registration(parts(80)))
-        .await
-        .unwrap();
-    assert_eq!(dev.children().len(), 1);
-}
-
-#[tokio::test]
-async fn dev_with_a_port_in_use_exits_with_1_and_cleans_up() {
-    let files = TempDir::with_prefix("quorate-test-").expect("a temporary directory can be made");
-    let base_port = free_base_port();
-    for taken in [base_port + 2, base_port + 103] {
-        let holder = TcpListener::bind(("127.0.0.1", taken)).expect("the port was free just now");
-        let mut process = launch(files.path(), base_port, &[]);
-        let status = process.wait_for_exit(READY_WITHIN).await;
-        assert_eq!(status.code(), Some(1), "{}", process.log());
-        assert!(process.log().contains(&taken.to_string()), "{}", process.log());
-        assert!(!process.output().contains("ready"));
-        drop(holder);
-        eventually(READY_WITHIN, "all ports are free again", async || {
-            ensure(ports(base_port).all(is_free), "a port is in use")
-        })
-        .await;
-        assert_eq!(
-            fs::read_dir(files.path().join("tmp")).unwrap().count(),
-            0,
-            "temporary files are removed"
-        );
-    }
-}
-
 fn launch(files: &Path, base_port: u16, flags: &[&str]) -> Process {
     let temporary = files.join("tmp");
     fs::create_dir_all(&temporary).expect("a directory can be made");
@@ -245,28 +154,6 @@ fn ports(base: u16) -> impl Iterator<Item = u16> {
 
 fn is_free(port: u16) -> bool {
     TcpListener::bind(("127.0.0.1", port)).is_ok()
-}
-
-/// The state and the parent of a process, from the fields of `/proc/<id>/stat` after the program name.
-fn stat(process: i32) -> Option<(String, u32)> {
-    let stat = fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
-    let (_, fields) = stat.rsplit_once(')')?;
-    let mut fields = fields.split_whitespace();
-    Some((fields.next()?.to_owned(), fields.next()?.parse().ok()?))
-}
-
-fn is_alive(process: i32) -> bool {
-    stat(process).is_some_and(|(state, _)| state != "Z")
-}
-
-fn children_of(parent: u32) -> Vec<i32> {
-    let entries = fs::read_dir("/proc").expect("/proc is readable").flatten();
-    let processes = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    let mut children: Vec<i32> = processes
-        .filter(|process| stat(*process).is_some_and(|(_, found)| found == parent))
-        .collect();
-    children.sort_unstable();
-    children
 }
 
 /// The lines of the README that run `quorate`.

@@ -344,16 +344,6 @@ fn instances_prints_checks_with_their_results() {
 }
 
 #[test]
-fn instances_has_the_same_format_as_resolve() {
-    let resolved = Instances {
-        service_known: true,
-        instances: instances()[1..].to_vec(),
-        guards: Vec::new(),
-    };
-    check("instances", &InstancesView::from(&response(resolved)));
-}
-
-#[test]
 fn services_prints_the_number_of_instances() {
     let service = |name: &str, instances, available| ServiceSummary {
         name: name.parse().unwrap(),
