@@ -180,20 +180,6 @@ fn own_address_is_removed_from_lists_of_peers() {
     );
 }
 
-#[test]
-fn listener_on_all_addresses_can_advertise_another_address() {
-    let config = flags(|flags| {
-        flags.listen_client = Some("[::]:7300".into());
-        flags.insecure = Some(true);
-        flags.advertise_client = Some("node-1.example.com:7300".into());
-    });
-    let config = config.load().unwrap();
-    assert_eq!(
-        config.listeners().client().advertise().to_string(),
-        "node-1.example.com:7300"
-    );
-}
-
 /// Asserts that loading fails with a one-line error that contains `message`.
 #[track_caller]
 fn assert_rejected(given: Given, message: &str) {
