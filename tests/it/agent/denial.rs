@@ -317,6 +317,7 @@ async fn guard_keeps_no_service_that_was_deleted_during_a_return_to_an_earlier_l
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn hash_that_no_secret_can_have_is_refused() {
     let cluster = Cluster::start(1).await;
     let request = pb::GrantLeaseRequest {

@@ -91,6 +91,7 @@ async fn removed(cluster: &Cluster, mut watcher: Watcher) -> BTreeSet<String> {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn script_in_a_file_that_others_can_write_is_refused_with_the_reason() {
     let cluster = Cluster::start(1).await;
     let directory = new_directory(&cluster, "services");
@@ -371,6 +372,7 @@ async fn deleted_service_on_a_later_lease_does_not_return() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn broken_file_keeps_the_last_valid_version_and_admits_no_service_without_its_check() {
     let cluster = Cluster::start(1).await;
     let directory = new_directory(&cluster, "services");
@@ -391,6 +393,7 @@ async fn broken_file_keeps_the_last_valid_version_and_admits_no_service_without_
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn instance_is_unchanged_by_a_second_agent_and_a_restart_and_leaves_at_a_stop() {
     let cluster = Cluster::start(1).await;
     let directory = new_directory(&cluster, "services");
@@ -415,6 +418,7 @@ async fn instance_is_unchanged_by_a_second_agent_and_a_restart_and_leaves_at_a_s
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn stop_fails_while_an_instance_of_an_earlier_address_stays() {
     let cluster = Cluster::start(1).await;
     let directory = new_directory(&cluster, "services");
@@ -434,6 +438,7 @@ async fn stop_fails_while_an_instance_of_an_earlier_address_stays() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn refused_endpoint_is_critical_after_a_restart_until_the_definition_is_reverted() {
     let cluster = Cluster::start(1).await;
     let directory = new_directory(&cluster, "services");

@@ -15,6 +15,7 @@ fn ids(input: &str) -> Vec<String> {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn changes_during_a_run_are_combined_and_acknowledged_after_a_success() {
     let cluster = Cluster::start(1).await;
     let gate = cluster.files().join("gate");

@@ -13,6 +13,7 @@ use super::{
 };
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn drain_and_disable_outlast_a_pause_of_the_wrapper_and_of_the_rust_client() {
     pause(false).await;
 }

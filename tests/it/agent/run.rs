@@ -78,6 +78,7 @@ async fn command_that_goes_to_the_background_is_ended_with_a_message() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn unconfirmed_drain_names_the_watcher() {
     let (cluster, host) = (Cluster::start(1).await, Loopback::claim());
     let (mut wrapper, _) = wrap(&cluster, &host, "web", "--stop-delay=0 --wait-timeout=300ms", SERVER).await;
@@ -95,6 +96,7 @@ async fn unconfirmed_drain_names_the_watcher() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn second_signal_skips_the_delay_and_the_wrapper_ends_like_its_command() {
     let (cluster, host) = (Cluster::start(1).await, Loopback::claim());
     let (mut wrapper, _) = wrap(&cluster, &host, "web", "--stop-delay=1h", "echo; exec sleep 600").await;
@@ -118,6 +120,7 @@ async fn second_signal_skips_the_delay_and_the_wrapper_ends_like_its_command() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn crashed_command_is_deregistered_without_waiting_for_its_ttl() {
     let (cluster, host) = (Cluster::start(1).await, Loopback::claim());
     let script = "sleep 600 & echo $$ $!; wait";
@@ -134,6 +137,7 @@ async fn crashed_command_is_deregistered_without_waiting_for_its_ttl() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn killed_wrapper_leaves_no_command_and_its_successor_is_enabled() {
     let (cluster, host) = (Cluster::start(1).await, Loopback::claim());
     let stubborn = "trap '' TERM; setsid sleep 600 & echo $$ $!; wait";

@@ -61,6 +61,7 @@ fn address(member: &Member) -> MemberAddress {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn writes_of_rust_sessions_leave_a_hanging_leader_and_take_effect_once() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;

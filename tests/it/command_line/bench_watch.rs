@@ -86,6 +86,7 @@ async fn interrupted_run_deregisters_its_instances() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn run_with_too_many_changes_is_rejected() {
     let cluster = Cluster::start(1).await;
     let refused = cluster

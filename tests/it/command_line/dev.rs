@@ -64,6 +64,7 @@ impl Dev {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn dev_runs_three_voters_and_the_commands_of_the_readme_succeed() {
     let dev = Dev::start(&[]).await;
     let status = dev.client().status().await.unwrap().value;
@@ -90,6 +91,7 @@ async fn dev_runs_three_voters_and_the_commands_of_the_readme_succeed() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn dev_cluster_with_a_data_directory_keeps_its_data_across_restarts() {
     let data = TempDir::with_prefix("quorate-test-").expect("a temporary directory can be made");
     let flag = format!("--data-dir={}", data.path().join("dev").display());

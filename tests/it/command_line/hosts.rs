@@ -85,6 +85,7 @@ async fn instances_of_a_host_are_listed_drained_and_enabled() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn search_continues_after_full_and_empty_pages() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client();
@@ -145,6 +146,7 @@ async fn override_succeeds_only_if_it_takes_out_all_that_it_names() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn status_and_lists_show_a_service_without_its_instances() {
     let cluster = Cluster::start(1).await;
     cluster

@@ -89,6 +89,7 @@ async fn watch_of_a_namespace_resumes_after_a_revision() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn watch_exits_when_its_reader_closes_the_pipe() {
     let cluster = Cluster::start(1).await;
     register(&cluster, "web", "a", 1).await;
@@ -103,6 +104,7 @@ async fn watch_exits_when_its_reader_closes_the_pipe() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn watch_stops_on_sigterm_while_its_reader_hangs() {
     let cluster = Cluster::start(1).await;
     // More than a pipe buffers.

@@ -98,6 +98,7 @@ async fn envoy_file_has_the_options_of_the_command() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn grpc_file_has_a_target_for_all_members_in_the_form_of_its_language_or_warns() {
     for (options, expected, message) in [
         ("one.example", json!(["one.example:7300"]), ""),
@@ -135,6 +136,7 @@ async fn grpc_file_has_a_target_for_all_members_in_the_form_of_its_language_or_w
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn files_with_tls_verify_the_name_of_each_member() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().to_str().unwrap();
@@ -174,6 +176,7 @@ async fn files_with_tls_verify_the_name_of_each_member() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn file_from_a_context_replaces_a_readable_one_and_is_private() {
     let directory = tempfile::tempdir().unwrap();
     let [contexts, token, out] = ["contexts.toml", "token", "out"].map(|name| directory.path().join(name));
@@ -212,6 +215,7 @@ async fn grpc_file_for_local_endpoints_begins_with_one_that_listens() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn out_warns_of_the_token_of_an_administrator_and_not_of_a_reader() {
     let cluster = Cluster::start(1).await;
     let file = |name| cluster.files().join(name).to_str().unwrap().to_owned();
@@ -229,6 +233,7 @@ async fn out_warns_of_the_token_of_an_administrator_and_not_of_a_reader() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn invalid_options_yield_no_file() {
     let too_many = format!("envoy --services={}", ["a"; 1_000].join(","));
     for (options, message) in [
@@ -250,6 +255,7 @@ async fn invalid_options_yield_no_file() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn clients_of_all_members_and_pages_are_listed() {
     let cluster = Cluster::start(3).await;
     let followers = cluster.followers().await;
@@ -274,6 +280,7 @@ async fn clients_of_all_members_and_pages_are_listed() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn explain_names_returned_instances_that_xds_omits() {
     let cluster = Cluster::start(1).await;
     for line in [

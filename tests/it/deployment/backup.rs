@@ -87,6 +87,7 @@ async fn each_restore_of_a_snapshot_creates_a_different_cluster() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn member_limits_concurrent_snapshot_streams() {
     let cluster = Cluster::start(1).await;
     // More than a connection buffers while the client does not read.

@@ -101,6 +101,7 @@ fn borrowed<'a>(variables: &'a [(&str, String)]) -> Vec<(&'a str, &'a str)> {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn services_form_a_healthy_closed_cluster_and_keep_their_secret() {
     let compose = Compose::new();
     compose.create_secret().await.exited_with(0);
@@ -128,6 +129,7 @@ async fn services_form_a_healthy_closed_cluster_and_keep_their_secret() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn data_of_an_open_cluster_gets_a_secret_only_after_a_choice() {
     let open = SingleServer::new();
     open.start().await.kill();

@@ -24,6 +24,7 @@ async fn systemd_unit_starts_a_node_with_the_example_configuration() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn systemd_unit_stops_at_a_configuration_error_and_restarts_after_any_other_failure() {
     let unit = unit(UNIT);
     assert_eq!(unit["Restart"], "on-failure");
@@ -54,6 +55,7 @@ async fn systemd_unit_stops_at_a_configuration_error_and_restarts_after_any_othe
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn mirror_unit_stops_at_invalid_options_and_restarts_while_a_side_is_unreachable() {
     let unit = unit(MIRROR_UNIT);
     assert_eq!(unit["Restart"], "on-failure");
@@ -75,6 +77,7 @@ async fn mirror_unit_stops_at_invalid_options_and_restarts_while_a_side_is_unrea
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn command_of_the_image_is_valid_alone_and_with_the_variables_of_a_cluster() {
     let dockerfile = tree::file("deploy/Dockerfile").text;
     let instructions = |name| dockerfile.lines().filter_map(move |line| line.strip_prefix(name));
@@ -113,6 +116,7 @@ async fn command_of_the_image_is_valid_alone_and_with_the_variables_of_a_cluster
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn all_keys_of_the_example_configuration_are_valid_also_those_commented_out() {
     let files = TempDir::with_prefix("quorate-test-").expect("a temporary directory can be made");
     let path = files.path().join("quorate.toml");

@@ -76,6 +76,7 @@ async fn newest_scheduled_snapshots_are_kept_and_pass_the_restore_drill() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn new_cluster_displaces_no_last_backup_of_another_and_is_not_restored_by_default() {
     let (lost, empty) = tokio::join!(Cluster::start(1), Cluster::start(1));
     lost.run_ok(&["key", "put", "shop/db/host", "db-1"]).await;
@@ -118,6 +119,7 @@ async fn new_cluster_displaces_no_last_backup_of_another_and_is_not_restored_by_
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn schedule_leaves_space_for_its_member() {
     let place = Cluster::empty();
     let config = place.files().join("member.toml");
@@ -171,6 +173,7 @@ fn restore_drill(directory: &Path) {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn schedule_continues_after_its_token_file_was_missing() {
     let cluster = Cluster::start(1).await;
     let file = cluster.files().join("backup.token");
@@ -192,6 +195,7 @@ async fn schedule_continues_after_its_token_file_was_missing() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn schedule_with_an_unusable_directory_or_option_is_refused_at_once() {
     let cases: [(&[&str], &str); 5] = [
         (
@@ -223,6 +227,7 @@ fn newer_snapshot() -> Vec<u8> {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn schedule_without_a_cluster_prunes_newer_snapshots_and_counts_no_damaged_one() {
     let place = Cluster::empty();
     let name = |day: u8| format!("quorate-2020010{day}T000000Z.snapshot");

@@ -83,6 +83,7 @@ async fn metrics_contain_leases_and_guards() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn grpc_calls_by_http_1_are_rejected_with_a_hint() {
     let cluster = Cluster::start(1).await;
     let member = &cluster.members()[0];

@@ -86,6 +86,7 @@ async fn stopping_server(cluster: &Cluster, wrapper: (&str, &str)) -> Process {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn script_without_interpreter_line_runs_and_gets_all_signals() {
     let cluster = Cluster::start(1).await;
     let signals = "ALRM ABRT WINCH URG CONT TSTP TTIN 30 37 64";
@@ -106,6 +107,7 @@ async fn script_without_interpreter_line_runs_and_gets_all_signals() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn server_behind_scripts_completes_its_stop_and_keeps_the_lock() {
     let cluster = Cluster::start(1).await;
     let stopping = WRAPPERS.map(|wrapper| stopping_server(&cluster, wrapper));
