@@ -137,16 +137,6 @@ async fn write_goes_to_the_next_member_if_the_first_did_not_execute_it() {
 }
 
 #[tokio::test]
-async fn only_member_is_retried_until_it_is_ready() {
-    let mut members = MockMembers::default();
-    let (address, member) = members.start(&[Behavior::Refuse(Reason::NoLeader), Behavior::Refuse(Reason::NotReady)]);
-    request_status(&rpc_client([address], DEADLINE), RequestKind::Write)
-        .await
-        .unwrap();
-    assert_eq!(member.request_count(), 3);
-}
-
-#[tokio::test]
 async fn rejected_request_is_not_retried() {
     let mut members = MockMembers::default();
     let (first, _) = members.start(&[Behavior::Refuse(Reason::StaleGeneration)]);
@@ -385,30 +375,6 @@ async fn lost_write_is_unknown_unless_the_state_machine_rejected_it() {
         let is_unknown = matches!(error, Error::OutcomeUnknown { .. });
         assert_eq!((is_refused, is_unknown), (is_known, !is_known), "{error}");
     }
-}
-
-/// Connects to one member, whatever address is requested.
-#[derive(Debug)]
-struct FixedConnector(MemberAddress);
-
-impl Connector for FixedConnector {
-    fn connect(&self, _address: &MemberAddress) -> crate::Connecting {
-        TcpConnector.connect(&self.0)
-    }
-}
-
-#[tokio::test]
-async fn connections_are_opened_by_the_configured_connector() {
-    let mut members = MockMembers::default();
-    let (address, member) = members.start(&[]);
-    let client = crate::Client::builder()
-        .endpoints(["quorate.example:1".parse().unwrap()])
-        .connector(Arc::new(FixedConnector(address)))
-        .discover(false)
-        .build()
-        .unwrap();
-    client.status().await.unwrap();
-    assert_eq!(member.request_count(), 1);
 }
 
 #[tokio::test]

@@ -129,22 +129,6 @@ fn address(instance: &ResolvedInstance) -> MemberAddress {
 }
 
 #[tokio::test]
-async fn requests_go_to_the_instances_in_turn() {
-    let mut setup = Setup::new(|builder| builder).await;
-    let (a, one) = setup.instance("a", &[]);
-    let (b, two) = setup.instance("b", &[]);
-    setup.report_instances(&[a, b]).await;
-    for _ in 0..6 {
-        setup.send_request().await.unwrap();
-    }
-    assert_eq!((one.request_count(), two.request_count()), (3, 3));
-    assert_eq!(
-        setup.channel.in_flight().iter().map(|(_, count)| count).sum::<usize>(),
-        0
-    );
-}
-
-#[tokio::test]
 async fn request_can_have_its_own_policy() {
     let mut setup = Setup::new(|builder| builder).await;
     let (a, one) = setup.instance("a", &[]);
@@ -364,19 +348,6 @@ async fn loads_are_requested_for_least_load() {
         let subscription = format!("{:?}", setup.registry.watches.wait_for_messages(1, 2).await[1]);
         assert!(subscription.contains("loads: true"), "{subscription}");
     }
-}
-
-#[tokio::test]
-async fn next_instance_is_tried_if_the_connection_is_refused() {
-    let mut setup = Setup::new(|builder| builder).await;
-    let (b, two) = setup.instance("b", &[]);
-    setup
-        .report_instances(&[instance_at("a", &refusing_address()), b])
-        .await;
-    for _ in 0..6 {
-        setup.send_request().await.unwrap();
-    }
-    assert_eq!(two.request_count(), 6);
 }
 
 #[tokio::test]

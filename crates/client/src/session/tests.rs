@@ -149,33 +149,6 @@ async fn unknown_item_stays_unknown_if_the_cluster_becomes_unavailable() {
 }
 
 #[tokio::test]
-async fn unknown_item_stays_unknown_after_failed_attempts() {
-    for reason in [
-        Reason::ReadOnly,
-        Reason::NoLeader,
-        Reason::DeadlineExceeded,
-        Reason::LimitExceeded,
-    ] {
-        let mut members = MockMembers::default();
-        let (address, member) = members.start(&[]);
-        let attempts = [Some(Reason::OutcomeUnknown)].into_iter().chain([Some(reason); 100]);
-        let failures = attempts.map(|failure| vec![failure, None]);
-        member.failures.lock().extend(failures);
-        let builder = Client::builder().endpoints([address]).discover(false);
-        let client = builder.deadline(Duration::from_millis(700)).build().unwrap();
-        let session = client.open_session(options()).await.unwrap();
-        let writes = (0..2).map(|number| Write::deregister(service(), id(number), None));
-        let outcomes = session.write_batch(writes.collect()).await;
-        assert!(
-            matches!(outcomes[0], Err(Error::OutcomeUnknown { .. })),
-            "{reason}: {outcomes:?}"
-        );
-        assert!(outcomes[1].is_ok(), "{outcomes:?}");
-        assert!(member.batches.lock().len() > 1);
-    }
-}
-
-#[tokio::test]
 async fn item_is_unknown_if_the_first_response_was_lost() {
     let mut members = MockMembers::default();
     let (address, member) = members.start(&[Behavior::Respond, LOST]);

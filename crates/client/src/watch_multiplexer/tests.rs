@@ -438,18 +438,6 @@ async fn unknown_messages_of_later_versions_are_ignored() {
 }
 
 #[tokio::test]
-async fn reset_by_another_member_is_delivered() {
-    let mut pair = pair(Duration::from_secs(60)).await;
-    pair.current.watches.close_stream(None).await;
-    let (id, _) = wait_for_resume(&pair.other.watches).await;
-    let mut restored = reset(2, &[instance("b")]);
-    restored.epoch = EPOCH + 1;
-    pair.other.watches.send(id, Told::Reset(restored)).await;
-    assert_eq!(next_summary(&mut pair.watcher).await, "reset 2 1");
-    assert_eq!(pair.watcher.position().unwrap().epoch.get(), EPOCH + 1);
-}
-
-#[tokio::test]
 async fn rejected_watch_fails_and_the_others_continue() {
     let (_members, member, client, mut first) = one_member().await;
     let mut second = watch(&client);

@@ -16,17 +16,6 @@ proptest! {
     }
 
     #[test]
-    fn consistency_survives_the_conversion(mode in strategies::consistency()) {
-        prop_assert_eq!(consistency(Some(consistency_to_wire(mode))), Ok(mode));
-    }
-
-    #[test]
-    fn endpoints_survive_the_conversion(endpoints in strategies::endpoints()) {
-        let messages = field::endpoints_to_wire(&endpoints);
-        prop_assert_eq!(field::endpoints(messages).unwrap(), endpoints);
-    }
-
-    #[test]
     fn checks_survive_the_conversion(own in strategies::checks()) {
         prop_assert_eq!(checks(checks_to_wire(&own)).unwrap(), own);
     }

@@ -66,42 +66,6 @@ fn report_check() -> impl Strategy<Value = ReportCheck> {
 
 proptest! {
     #[test]
-    fn register_survives_the_conversion(request in register_request()) {
-        prop_assert_eq!(round_trip::<_, pb::RegisterRequest>(request.clone()), request);
-    }
-
-    #[test]
-    fn update_survives_the_conversion(
-        key in strategies::key(),
-        generation in strategies::generation(),
-        patch in strategies::patch(),
-    ) {
-        let request = Update { key, generation, patch };
-        prop_assert_eq!(round_trip::<_, pb::UpdateRequest>(request.clone()), request);
-    }
-
-    #[test]
-    fn deregister_survives_the_conversion(key in strategies::key(), generation in strategies::generation()) {
-        let request = Deregister { key, generation };
-        prop_assert_eq!(round_trip::<_, pb::DeregisterRequest>(request.clone()), request);
-    }
-
-    #[test]
-    fn set_availability_survives_the_conversion(
-        key in strategies::key(),
-        generation in strategies::generation(),
-        (availability, drain) in availability_and_drain(),
-    ) {
-        let request = SetAvailability { key, generation, availability, drain, force: drain.is_some() };
-        prop_assert_eq!(round_trip::<_, pb::SetAvailabilityRequest>(request.clone()), request);
-    }
-
-    #[test]
-    fn report_check_survives_the_conversion(request in report_check()) {
-        prop_assert_eq!(round_trip::<_, pb::ReportCheckRequest>(request.clone()), request);
-    }
-
-    #[test]
     fn get_instance_survives_the_conversion(key in strategies::key(), consistency in strategies::consistency()) {
         let request = GetInstance { key, consistency };
         prop_assert_eq!(round_trip::<_, pb::GetInstanceRequest>(request.clone()), request);

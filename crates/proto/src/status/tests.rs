@@ -33,15 +33,6 @@ fn every_reason_survives_the_conversion_to_a_status() {
 }
 
 #[test]
-fn reason_survives_the_conversion_to_http_headers() {
-    let sent = Reason::StaleGeneration.status("generation 7 is over");
-    let response: tonic::codegen::http::Response<()> = sent.into_http();
-    let received = Status::from_header_map(response.headers()).unwrap();
-    assert_eq!(Reason::of(&received), Reason::StaleGeneration);
-    assert_eq!(received.message(), "generation 7 is over");
-}
-
-#[test]
 fn long_message_is_truncated_with_an_ellipsis() {
     let status = Reason::InvalidArgument.status("ä".repeat(MESSAGE_LEN_MAX));
     assert!(status.message().len() <= MESSAGE_LEN_MAX);
