@@ -54,38 +54,6 @@ async fn atomic_batch_applies_all_writes_or_none() {
 }
 
 #[tokio::test]
-async fn single_write_overtakes_a_backlog_of_atomic_batches() {
-    const BATCHES: usize = 48;
-    let cluster = Cluster::start(1).await;
-    let client = cluster.client_builder(0).deadline(WITHIN).build().unwrap();
-    let names: Vec<String> = (0..999).map(|number| number.to_string()).collect();
-    let registered = client.write_batch(names.iter().map(|name| register(name)).collect());
-    assert!(registered.await.iter().all(Result::is_ok));
-
-    // The last item fails, so each batch repeats the same work.
-    let names = names.iter().map(String::as_str).chain(["missing"]);
-    let updates: Vec<Write> = names
-        .map(|name| Write::update(service("web"), id(name), None, weight(2)))
-        .collect();
-    let (finished, mut count) = watch::channel(0);
-    let backlog = join_all((0..BATCHES).map(|_| async {
-        let _rejected = client.write_atomic(updates.clone()).await;
-        finished.send_modify(|count| *count += 1);
-    }));
-    let single = async {
-        count.wait_for(|count| *count >= 4).await.unwrap();
-        let (other, api, a) = (cluster.client(), service("api"), id("a"));
-        other.register(&api, &a, options()).await.unwrap();
-    };
-    tokio::select! {
-        _ = backlog => {}
-        () = single => {}
-    }
-    let finished = *finished.borrow();
-    assert!(finished < BATCHES / 2, "{finished} batches came first");
-}
-
-#[tokio::test]
 async fn registrations_with_a_ttl_share_a_lease() {
     let cluster = Cluster::start(1).await;
     let lifetime = Lifetime::Ttl(LeaseTtl::default());

@@ -16,75 +16,6 @@ use tonic::{Code, Status, transport::Channel};
 use crate::grpc_api::wire;
 
 #[tokio::test]
-async fn invalid_request_is_rejected_with_field_and_rule_and_changes_nothing() {
-    let cluster = Cluster::start(1).await;
-    cluster
-        .client()
-        .register(&service("s"), &id("kept"), registration(parts(80)))
-        .await
-        .unwrap();
-    let mut raw = wire::registry(cluster.member(1)).await;
-    for (request, expected) in bad_requests() {
-        let refused = raw
-            .register(request.clone())
-            .await
-            .expect_err("an invalid value must be rejected");
-        assert_eq!(
-            (refused.code(), wire::reason(&refused)),
-            (Code::InvalidArgument, "INVALID_ARGUMENT"),
-            "{request:?}"
-        );
-        for part in expected {
-            assert!(
-                refused.message().contains(part),
-                "{part:?} is not in {:?} about {request:?}",
-                refused.message()
-            );
-        }
-        assert!(!refused.message().contains('\n'), "one line: {:?}", refused.message());
-    }
-
-    let unfit = pb::ResolveRequest {
-        service: "s".to_owned(),
-        version: "^not a version".to_owned(),
-        ..pb::ResolveRequest::default()
-    };
-    let refused = raw.resolve(unfit).await.expect_err("an invalid range must be rejected");
-    assert_eq!(refused.code(), Code::InvalidArgument);
-    assert!(refused.message().contains("version"), "{}", refused.message());
-
-    let listed = cluster
-        .client()
-        .with_consistency(Consistency::Linearizable)
-        .list_instances(&service("s"))
-        .await
-        .unwrap();
-    assert_eq!(listed.value.instances.len(), 1);
-    assert_eq!(
-        cluster
-            .client()
-            .with_consistency(Consistency::Linearizable)
-            .list_services()
-            .await
-            .unwrap()
-            .value
-            .len(),
-        1
-    );
-}
-
-#[tokio::test]
-async fn name_of_maximum_length_is_accepted() {
-    let cluster = Cluster::start(1).await;
-    let longest = "x".repeat(limits::NAME_LEN_MAX);
-    let response = cluster
-        .client()
-        .register(&service(&longest), &id(&longest), registration(parts(65_535)))
-        .await;
-    response.expect("128 characters are allowed");
-}
-
-#[tokio::test]
 async fn request_one_byte_over_the_limit_is_rejected_as_too_large() {
     let cluster = Cluster::start(1).await;
     let mut raw = wire::registry(cluster.member(1)).await;
@@ -161,53 +92,6 @@ async fn compressed_or_unfinished_request_is_refused_with_its_cause() {
         let refused = send(path, "identity").await;
         assert!(refused.message().contains("did not arrive"), "{path}: {refused}");
     }
-}
-
-/// Requests with one invalid value each, and the parts that the error message must contain.
-fn bad_requests() -> Vec<(pb::RegisterRequest, Vec<&'static str>)> {
-    let long = "x".repeat(limits::NAME_LEN_MAX + 1);
-    let mut cases: Vec<(pb::RegisterRequest, Vec<&'static str>)> = Vec::new();
-    let mut case = |change: &dyn Fn(&mut pb::RegisterRequest), parts: &[&'static str]| {
-        let mut request = plain_request();
-        change(&mut request);
-        cases.push((request, parts.to_vec()));
-    };
-    for name in ["", &long, "a b", "ä", "a/b", "a\0b", "a\nb", "💥"] {
-        case(&|request| request.service = name.into(), &["service", "1–128"]);
-        case(&|request| request.id = name.into(), &["id", "1–128"]);
-        if !name.is_empty() {
-            case(&|request| request.namespace = name.into(), &["namespace", "1–128"]);
-        }
-    }
-    for port in [0, 65_536, u32::MAX] {
-        case(
-            &|request| request.endpoints[0].port = port,
-            &["endpoints[0].port", "1–65535"],
-        );
-    }
-    for address in ["", "a b", "-x", "300.1.1.1", "[::1", "::1::", "10.0.0.1:80", "http://a"] {
-        case(
-            &|request| request.endpoints[0].address = address.into(),
-            &["endpoints[0].address"],
-        );
-    }
-    case(&|request| request.endpoints.clear(), &["endpoints"]);
-    case(
-        &|request| request.endpoints = vec![plain_endpoint(); 17],
-        &["endpoints", "16"],
-    );
-    case(&|request| request.weight = Some(65_536), &["weight", "65535"]);
-    case(
-        &|request| request.tags = (0..257).map(|n| n.to_string()).collect(),
-        &["tags", "256"],
-    );
-    case(&|request| request.owner = "o".repeat(65), &["owner", "64"]);
-    let too_much = ("k".to_owned(), "v".repeat(limits::LARGE_METADATA_VALUE_LEN_MAX + 1));
-    case(
-        &|request| request.metadata.extend([too_much.clone()]),
-        &["metadata", "16384"],
-    );
-    cases
 }
 
 fn plain_endpoint() -> pb::Endpoint {

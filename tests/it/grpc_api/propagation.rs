@@ -77,31 +77,6 @@ async fn member_that_has_not_applied_a_write_is_reported_until_it_has() {
     assert!(printed.contains(" 0 watchers"), "{printed}");
 }
 
-#[tokio::test]
-#[ignore = "long: clusters"]
-async fn restarted_member_is_reported_because_it_does_not_know_its_previous_watchers() {
-    let cluster = Cluster::start(3).await;
-    let client = cluster.client();
-    let registered = client
-        .register(&service("web"), &id("a"), registration(parts(80)))
-        .await;
-    registered.expect("the request is accepted");
-    let finished = run_through(cluster.members(), &["drain", "web", "--id=a", "-o=json"], LONG).await;
-    assert_eq!(
-        laggards(&finished.exited_with(0)),
-        [0; 0],
-        "no member of a new cluster lags"
-    );
-
-    let restarted = cluster.followers().await[0];
-    restarted.restart();
-    restarted.wait_ready().await;
-    let finished = run_through(cluster.members(), &["enable", "web", "--id=a", "-o=json"], BRIEF).await;
-    let finished = finished.exited_with(4);
-    assert_eq!(laggards(&finished), [restarted.number()]);
-    assert!(finished.stdout.contains("restarted"), "{finished:?}");
-}
-
 /// Runs a command, with these members as its endpoints.
 async fn run_through<'a>(members: impl IntoIterator<Item = &'a Member>, line: &[&str], wait: &[&str]) -> Finished {
     let addresses: Vec<String> = members

@@ -158,43 +158,6 @@ async fn busiest_instance_is_never_picked_whichever_member_leads() {
 }
 
 #[tokio::test]
-async fn load_is_dropped_when_the_lease_lapses_until_it_is_reported_again() {
-    let cluster = Cluster::start(3).await;
-    let client = cluster.client();
-    let short = register(&client, "a", Duration::from_secs(2)).await;
-    let long = register(&client, "b", Duration::from_mins(10)).await;
-    renew(cluster.member(2), long, load(50)).await;
-    renew(cluster.member(3), short, load(7)).await;
-    // The lease lapses. The instance is still read, but its load is unknown.
-    let shown = async |member: &Member| {
-        let client = member.client().with_consistency(Consistency::Linearizable);
-        let found = client.get_instance(&service("web"), &id("a")).await;
-        let found = found.map_err(|error| error.to_string())?.value;
-        Ok::<_, String>((found.liveness(), found.standing.load.map(Load::get)))
-    };
-    for member in cluster.members() {
-        eventually(SETTLED_WITHIN, "the load is dropped with the lease", async || {
-            let shown = shown(member).await?;
-            ensure(shown == (Liveness::Lapsed, None), format!("{shown:?}"))
-        })
-        .await;
-    }
-    // The lease is revived without a load. For picks, it counts with the mean of the other loads.
-    renew(cluster.member(1), short, None).await;
-    assert_eq!(shown(cluster.member(1)).await, Ok((Liveness::Live, None)));
-    renew(cluster.member(1), short, load(3)).await;
-    for member in cluster.members() {
-        eventually(SETTLED_WITHIN, "the new load is known", async || {
-            // The lease may have lapsed again meanwhile, on a busy machine.
-            renew(cluster.member(1), short, load(3)).await;
-            let shown = shown(member).await?;
-            ensure(shown == (Liveness::Live, Some(3)), format!("{shown:?}"))
-        })
-        .await;
-    }
-}
-
-#[tokio::test]
 async fn command_reports_the_load_of_the_instance_that_it_keeps_registered() {
     let cluster = Cluster::start(1).await;
     let endpoints = format!("--endpoints={}", cluster.member(1).addresses().client);

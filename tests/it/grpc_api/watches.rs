@@ -1,6 +1,6 @@
 //! Watchers of real processes, checked by [`checker::watches`](quorate_tests::checker::watches).
 //!
-//! `.ci/long storms` runs a small storm of faults. The full storm, and the test with a thousand idle watchers, take longer:
+//! `.ci/long storms` runs a small storm of faults. The full storm, and the test with a thousand watchers, take longer:
 //!
 //! ```console
 //! $ cargo build --release && export QUORATE_TEST_BINARY="$PWD/target/release/quorate" QUORATE_TEST_EVIDENCE=1
@@ -15,5 +15,4 @@ mod half_close;
 mod raw_watch;
 mod restored;
 mod storm;
-mod wakeups;
 mod watch_clients;

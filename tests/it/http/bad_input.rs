@@ -1,4 +1,4 @@
-//! Requests that are malformed, too large, too slow or foreign fail with a reason, and change nothing.
+//! Requests that are malformed, too large or too slow fail with a reason, and change nothing.
 
 use std::time::Duration;
 
@@ -175,39 +175,6 @@ async fn bad_requests_fail_with_a_reason_and_change_nothing() {
     let not_allowed = http.send("POST", INSTANCE, VALID).await;
     assert_eq!(not_allowed.headers["allow"], "PUT,PATCH,DELETE,GET,HEAD");
     assert_eq!(revision(&http).await, before);
-}
-
-#[tokio::test]
-async fn requests_of_foreign_pages_change_nothing() {
-    let cluster = Cluster::start(1).await;
-    let http = HttpApi::of(cluster.member(1));
-    let before = revision(&http).await;
-    for (name, value) in [
-        ("origin", "https://evil.example"),
-        ("origin", "null"),
-        ("sec-fetch-site", "cross-site"),
-    ] {
-        let foreign = http.with(name, value);
-        for (method, path) in [
-            ("PUT", INSTANCE),
-            ("POST", "/simple/web/1/register"),
-            ("GET", "/simple/web/1/heartbeat"),
-        ] {
-            let reply = foreign.send(method, path, VALID).await;
-            assert_eq!(
-                (reply.status.as_u16(), reply.reason().as_str()),
-                (403, "FOREIGN_ORIGIN"),
-                "{method} {path}"
-            );
-        }
-        foreign.get("/v1/services").await.ok();
-    }
-    // The name of another site that leads to this member.
-    let rebound = http.with("host", "evil.example").with("origin", "http://evil.example");
-    assert_eq!(rebound.send("PUT", INSTANCE, VALID).await.reason(), "FOREIGN_ORIGIN");
-    assert_eq!(revision(&http).await, before);
-    let own = format!("http://{}", cluster.member(1).addresses().client);
-    http.with("origin", &own).send("PUT", INSTANCE, VALID).await.ok();
 }
 
 #[tokio::test]

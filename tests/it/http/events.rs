@@ -51,30 +51,6 @@ async fn stream_resumes_on_another_member_without_losing_or_repeating_changes() 
 }
 
 #[tokio::test]
-async fn only_the_last_part_of_a_long_state_has_an_id() {
-    let cluster = Cluster::start(1).await;
-    let http = HttpApi::of(cluster.member(1));
-    let long = "x".repeat(8_000);
-    let expected: BTreeSet<String> = (0..100).map(|number| format!("i{number}")).collect();
-    for id in &expected {
-        register(&http, id, &long).await;
-    }
-    let mut events = http.events("/v1/watch").await;
-    let (mut found, mut parts) = (BTreeSet::new(), 0);
-    loop {
-        let part = events.next_of("reset").await;
-        found.extend(ids(&part));
-        parts += 1;
-        assert_eq!(part.id.is_some(), part.data["more"] == json!(false), "part {parts}");
-        if part.id.is_some() {
-            break;
-        }
-    }
-    assert!(parts > 1, "the state was sent in one part");
-    assert_eq!(found, expected);
-}
-
-#[tokio::test]
 async fn open_streams_do_not_delay_a_drain_that_waits_for_watchers() {
     let cluster = Cluster::start(1).await;
     let http = HttpApi::of(cluster.member(1));

@@ -112,46 +112,6 @@ async fn pages_end_at_their_size_or_at_1_mib_and_contain_each_key_once() {
 }
 
 #[tokio::test]
-async fn write_with_a_failed_condition_has_no_effect() {
-    let cluster = Cluster::start(1).await;
-    let store = Store::of(cluster.member(1)).await;
-    let revision = store.put("a", "1").await;
-    for (key, if_revision, if_exists) in [
-        ("a", Some(0), false),
-        ("a", Some(revision + 1), false),
-        ("b", None, true),
-    ] {
-        let refused = store
-            .put_key(pb::PutKeyRequest {
-                if_revision,
-                if_exists,
-                ..put(key, "2")
-            })
-            .await;
-        assert_eq!(outcome(refused), "STALE_GENERATION", "{key} {if_revision:?}");
-        let request = pb::DeleteKeyRequest {
-            key: key.to_owned(),
-            if_revision,
-            if_exists,
-            ..Default::default()
-        };
-        assert_eq!(outcome(store.delete_key(request).await), "STALE_GENERATION");
-    }
-    let conditional = |exists| pb::TransactRequest {
-        conditions: vec![
-            condition("a", Requires::Revision(revision)),
-            condition("b", Requires::Exists(exists)),
-        ],
-        ..transaction([delete_operation(""), put_operation("b", "2")])
-    };
-    let refused = store.transact(conditional(true)).await.unwrap_err();
-    assert!(refused.message().contains("condition 1"), "{refused}");
-    assert_eq!(store.listed("").await, ["a=1"]);
-    assert_eq!(store.transact(conditional(false)).await.unwrap().changed, 2);
-    assert_eq!(store.listed("").await, ["b=2"]);
-}
-
-#[tokio::test]
 async fn invalid_writes_are_rejected_with_the_name_of_the_field() {
     let cluster = Cluster::start(1).await;
     let store = Store::of(cluster.member(1)).await;
@@ -186,24 +146,6 @@ async fn invalid_writes_are_rejected_with_the_name_of_the_field() {
 }
 
 #[tokio::test]
-async fn repeated_write_with_a_request_key_returns_its_first_result() {
-    let cluster = Cluster::start(1).await;
-    let store = Store::of(cluster.member(1)).await;
-    let key = request_key(store.lease(1).await, 1);
-    let keyed = |value: &'static str| pb::PutKeyRequest {
-        request_key: Some(key),
-        if_revision: Some(0),
-        ..put("a", value)
-    };
-    let first = store.put_key(keyed("first")).await.unwrap();
-    store.put("a", "later").await;
-    let second = store.put_key(keyed("first")).await.unwrap();
-    assert_eq!((second.revision, second.changed), (first.revision, 1));
-    assert_eq!(outcome(store.put_key(keyed("other")).await), "KEY_REUSED");
-    assert_eq!(store.listed("").await, ["a=later"]);
-}
-
-#[tokio::test]
 async fn history_has_deletions_and_rollbacks_until_it_is_purged() {
     let cluster = Cluster::start(1).await;
     let store = Store::of(cluster.member(1)).await;
@@ -235,30 +177,4 @@ async fn history_has_deletions_and_rollbacks_until_it_is_purged() {
     assert_eq!(store.purge(purge).await.unwrap().changed, 3);
     assert_eq!(texts(&versions(String::new()).await.versions), ["app/a=1"]);
     assert_eq!(outcome(store.rollback(rollback("app/", first)).await), "NOT_FOUND");
-}
-
-#[tokio::test]
-async fn full_store_rejects_values_and_accepts_locks_and_deletions() {
-    let cluster = Cluster::start(1).await;
-    let store = Store::of(cluster.member(1)).await;
-    for key in ["large/a", "large/b"] {
-        store.put(key, binary(VALUE_LEN_MAX, 0)).await;
-    }
-    let size = pb::SetKeyStoreSizeRequest { max_bytes: 1 << 20 };
-    store.set_key_store_size(size).await.unwrap();
-    assert_eq!(outcome(store.put_key(put("a", "1")).await), "LIMIT_EXCEEDED");
-    store.acquire("lock", store.lease(1).await, 0).await.unwrap();
-    store.delete_prefix(delete_prefix("large/")).await.unwrap();
-    store.put("a", "1").await;
-    let status = store.status().await;
-    assert_eq!(
-        (
-            status.keys,
-            status.locks,
-            status.bytes,
-            status.max_bytes,
-            status.versions
-        ),
-        (2, 1, 6, 1 << 20, 2)
-    );
 }

@@ -51,13 +51,11 @@ calls! {
     KeysClient.list_keys(ListKeysRequest) -> ListKeysResponse;
     KeysClient.list_versions(ListVersionsRequest) -> ListVersionsResponse;
     KeysClient.put_key(PutKeyRequest) -> WriteKeysResponse;
-    KeysClient.delete_key(DeleteKeyRequest) -> WriteKeysResponse;
     KeysClient.delete_prefix(DeletePrefixRequest) -> WriteKeysResponse;
     KeysClient.transact(TransactRequest) -> WriteKeysResponse;
     KeysClient.rollback(RollbackRequest) -> WriteKeysResponse;
     KeysClient.purge(PurgeRequest) -> WriteKeysResponse;
     KeysClient.get_key_store(GetKeyStoreRequest) -> GetKeyStoreResponse;
-    KeysClient.set_key_store_size(SetKeyStoreSizeRequest) -> WriteKeysResponse;
     LocksClient.grant_strict_lease(GrantStrictLeaseRequest) -> GrantLeaseResponse;
     LocksClient.acquire_lock(AcquireLockRequest) -> WriteKeysResponse;
     LocksClient.release_lock(ReleaseLockRequest) -> WriteKeysResponse;

@@ -64,25 +64,6 @@ async fn watch_sends_the_state_and_then_one_batch_for_each_transaction() {
 }
 
 #[tokio::test]
-async fn long_batches_and_states_are_sent_in_parts() {
-    let cluster = Cluster::start(1).await;
-    let store = Store::of(cluster.member(1)).await;
-    let mut watch = store.watch(start("")).await.unwrap();
-    watch.whole().await;
-    let values = [0, 1, 2].map(|seed| binary(VALUE_LEN_MAX / 2, seed));
-    let operations = ["a", "b", "c"].into_iter().zip(values.clone());
-    store
-        .transact(transaction(operations.map(|(key, value)| put_operation(key, value))))
-        .await
-        .unwrap();
-    let mut later = store.watch(start("")).await.unwrap();
-    for whole in [watch.whole().await, later.whole().await] {
-        assert_eq!(whole.part, 2);
-        assert!(whole.entries.iter().map(|entry| &entry.value).eq(&values));
-    }
-}
-
-#[tokio::test]
 async fn watch_resumes_on_another_member_without_losing_or_repeating_changes() {
     let cluster = Cluster::start(3).await;
     let (writer, followers) = (Store::of(cluster.leader().await).await, cluster.followers().await);

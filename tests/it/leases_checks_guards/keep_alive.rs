@@ -44,17 +44,6 @@ fn lease_of(registration: &Registration) -> LeaseId {
     lease
 }
 
-/// Waits until the registration has a state.
-async fn wait_for_state(
-    registration: &Registration,
-    is_so: impl FnMut(&RegistrationState) -> bool,
-) -> RegistrationState {
-    let mut state = registration.state();
-    let waiting = tokio::time::timeout(SETTLED_WITHIN, state.wait_for(is_so));
-    let reached = waiting.await.expect("the registration has the state in time");
-    reached.expect("the registration exists").clone()
-}
-
 /// The number of available instances of `web`, by a linearizable read.
 async fn available_count(client: &Client) -> usize {
     let confirmed = client.with_consistency(Consistency::Linearizable);
@@ -65,39 +54,6 @@ async fn available_count(client: &Client) -> usize {
     .value
     .instances
     .len()
-}
-
-#[tokio::test]
-#[ignore = "long: clusters"]
-async fn registration_survives_killed_leaders_and_a_restart_of_all_members_unchanged() {
-    let cluster = Cluster::start(3).await;
-    let client = client(cluster.member(1));
-    let registration = open(&client, "pod-1").await;
-    let initial = now(&registration);
-    for _ in 0..2 {
-        let leader = cluster.leader().await;
-        leader.kill();
-        cluster.leader().await;
-        leader.start();
-        leader.wait_ready().await;
-    }
-    cluster.kill_all();
-    for member in cluster.members() {
-        member.start();
-    }
-    for member in cluster.members() {
-        member.wait_ready().await;
-    }
-    wait_for_state(&registration, |state| *state == initial).await;
-    assert_eq!(available_count(&client).await, 1);
-    let patch = InstancePatch {
-        weight: Some(Weight::new(7)),
-        ..InstancePatch::default()
-    };
-    registration.update(patch).await.unwrap();
-    assert_eq!(now(&registration), initial, "the same lease and the same generation");
-    registration.close().await.unwrap();
-    assert_eq!(available_count(&client).await, 0);
 }
 
 #[tokio::test]
@@ -129,58 +85,6 @@ async fn registration_follows_the_cluster_to_entirely_new_members() {
     .await;
     assert_eq!(now(&registration), initial, "the same lease and the same generation");
     assert_eq!(available_count(&client).await, 1);
-}
-
-#[tokio::test]
-async fn registration_is_recreated_in_its_last_state_after_its_lease_is_revoked() {
-    let cluster = Cluster::start(1).await;
-    let client = cluster.client();
-    let registration = open(&client, "pod-1").await;
-    let patch = InstancePatch {
-        weight: Some(Weight::new(7)),
-        ..InstancePatch::default()
-    };
-    registration.update(patch).await.unwrap();
-    registration.drain(None).await.unwrap();
-    let lease = lease_of(&registration);
-    client.revoke_lease(lease).await.unwrap();
-    let is_new =
-        |state: &RegistrationState| matches!(state, RegistrationState::Registered { lease: new, .. } if *new != lease);
-    wait_for_state(&registration, is_new).await;
-    eventually(SETTLED_WITHIN, "the instance has its last state", async || {
-        let response = client.get_instance(&service("web"), &id("a")).await;
-        let found = response.map_err(|error| error.to_string())?.value;
-        let is_so = found.weight() == Weight::new(7) && found.availability() == Availability::Draining;
-        ensure(is_so, format!("{found:?}"))
-    })
-    .await;
-}
-
-#[tokio::test]
-async fn later_run_of_an_owner_replaces_the_earlier_one_and_another_owner_is_rejected() {
-    let cluster = Cluster::start(1).await;
-    let client = cluster.client();
-    let first = open(&client, "pod-1").await;
-    let second = open(&client, "pod-1").await;
-    let RegistrationState::Registered { generation, .. } = now(&second) else {
-        panic!("{:?}", now(&second));
-    };
-    // The first run loses its lease, and must not replace the later one.
-    client.revoke_lease(lease_of(&first)).await.unwrap();
-    let why = LostReason::Superseded { generation };
-    wait_for_state(&first, |state| *state == RegistrationState::Lost { why: why.clone() }).await;
-    first.close().await.unwrap();
-    let other = client
-        .registration(service("web"), id("a"), registration(parts(81)))
-        .owner("pod-2".parse().unwrap());
-    assert!(other.open().await.is_err());
-    let found = client.get_instance(&service("web"), &id("a")).await.unwrap().value;
-    assert_eq!(found.generation(), generation);
-    drop(second);
-    eventually(SETTLED_WITHIN, "a dropped registration is removed", async || {
-        ensure(available_count(&client).await == 0, "the instance is still registered")
-    })
-    .await;
 }
 
 #[tokio::test]

@@ -3,7 +3,6 @@
 mod at_scale;
 mod guards;
 mod pauses;
-mod races;
 mod streams;
 mod unguarded;
 

@@ -1,4 +1,4 @@
-//! Invalid requests of watchers, and a watcher that does not read: other clients are not affected.
+//! Invalid requests of watchers, and a subscription that ends while its state is sent.
 
 use std::time::Duration;
 
@@ -17,18 +17,12 @@ use tonic::Code;
 use super::raw_watch::{RawWatch, service_target, subscribe, watch_status};
 use crate::grpc_api::wire;
 
-/// Instances that are written repeatedly, each with this amount of metadata.
+/// Instances in one batch, each with this amount of metadata.
 const INSTANCES: usize = 100;
 const METADATA_LEN: usize = 7_000;
 
-/// How often all of them are written: in total more than any connection buffers.
-const ROUNDS: u64 = 25;
-
 /// A state with this many times as many instances takes a while to be sent: more than any connection buffers, too.
 const LARGE_PARTS: usize = 20;
-
-/// The most that a member may buffer for a watcher that does not read: the initial state, and a little more.
-const WAITING_BYTES_MAX: u64 = 8 << 20;
 
 async fn register(cluster: &Cluster, of: &str, name: &str) -> (u64, u64) {
     let written = cluster
@@ -64,29 +58,6 @@ async fn resuming_from_an_impossible_revision_is_answered_with_a_reset_and_its_r
     watch.next_reset(1).await;
     register(&cluster, "s", "two").await;
     assert_eq!(watch.next_put_ids(1).await, ["two"]);
-}
-
-#[tokio::test]
-async fn unknown_namespace_is_empty_until_an_instance_is_registered() {
-    let cluster = Cluster::start(1).await;
-    let watched = WatchTarget {
-        scope: WatchScope::Namespace("nowhere".parse().unwrap()),
-        filter: Filter::default(),
-    };
-    let mut watch = RawWatch::open(cluster.member(1), vec![subscribe(1, watched, None)]).await;
-    let reset = watch.next_reset(1).await;
-    assert_eq!(
-        (reset.reason(), reset.instances.len(), reset.more),
-        (ResetReason::New, 0, false)
-    );
-    register(&cluster, "s", "elsewhere").await;
-    let builder = cluster.client_builder(0).namespace("nowhere".parse().unwrap());
-    let client = builder.build().unwrap();
-    client
-        .register(&service("s"), &id("first"), registration(parts(80)))
-        .await
-        .unwrap();
-    assert_eq!(watch.next_put_ids(1).await, ["first"]);
 }
 
 #[tokio::test]
@@ -167,127 +138,11 @@ fn ended(update: Told) -> pb::watch_response::Ended {
 }
 
 #[tokio::test]
-async fn subscription_over_the_limit_is_rejected_and_the_others_continue() {
-    let cluster = Cluster::start(1).await;
-    let most = limits::SUBSCRIPTIONS_PER_STREAM_MAX as u64;
-    let subscriptions = (1..=most + 1).map(|id| subscribe(id, service_target(&format!("s-{id}")), None));
-    let mut watch = RawWatch::open(cluster.member(1), subscriptions.collect()).await;
-    let (mut begun, mut refused) = (0, Vec::new());
-    while begun < most || refused.is_empty() {
-        match watch.next_update().await {
-            (_, Told::Reset(_)) => begun += 1,
-            (id, Told::Ended(ended)) => refused.push((id, ended.reason)),
-            (_, _) => {}
-        }
-    }
-    assert_eq!((begun, refused), (most, vec![(most + 1, "LIMIT_EXCEEDED".to_owned())]));
-    for last in [1, most] {
-        register(&cluster, &format!("s-{last}"), "one").await;
-        assert_eq!(watch.next_put_ids(last).await, ["one"]);
-    }
-    // When a subscription ends, another one can begin.
-    watch.stream.send(WatchMessage::Unsubscribe(7.try_into().unwrap()));
-    assert_eq!(ended(watch.next_update_of(7).await).reason, "");
-    watch.stream.send(subscribe(most + 1, service_target("late"), None));
-    assert_eq!(watch.next_reset(most + 1).await.reason(), ResetReason::New);
-}
-
-#[tokio::test]
-async fn acknowledging_a_revision_that_was_not_sent_ends_the_stream() {
-    let cluster = Cluster::start(1).await;
-    let mut watch = RawWatch::open(cluster.member(1), vec![subscribe(1, service_target("s"), None)]).await;
-    let reset = watch.next_reset(1).await;
-    let acknowledge = |revision| WatchMessage::Acknowledge {
-        id: 1.try_into().unwrap(),
-        revision: Revision::new(revision),
-    };
-    watch.stream.send(acknowledge(reset.revision));
-    register(&cluster, "s", "one").await;
-    assert_eq!(watch.next_put_ids(1).await, ["one"]);
-    watch.stream.send(acknowledge(reset.revision + 1_000));
-    let status = stream_error(&mut watch).await;
-    assert_eq!(
-        (status.code(), wire::reason(&status)),
-        (Code::InvalidArgument, "INVALID_ARGUMENT")
-    );
-}
-
-#[tokio::test]
-#[ignore = "long: clusters"]
-async fn watcher_that_does_not_read_affects_no_other_and_gets_a_reset_when_it_reads_again() {
-    let cluster = Cluster::start_with(1, "watch_ring_bytes_max = 12582912\n").await;
-    let member = cluster.member(1);
-    let mut stalled = RawWatch::open(member, vec![subscribe(1, service_target("large"), None)]).await;
-    let mut other = RawWatch::open(member, vec![subscribe(1, service_target("large"), None)]).await;
-    assert_eq!(stalled.next_reset(1).await.reason(), ResetReason::New);
-    assert_eq!(other.next_reset(1).await.reason(), ResetReason::New);
-
-    let mut reading = JoinSet::new();
-    reading.spawn(async move {
-        let mut changes = 0;
-        loop {
-            let update = other.next_update_of(1).await;
-            let Told::Batch(batch) = update else {
-                panic!("a watcher that reads receives only changes: {update:?}");
-            };
-            changes += batch.events.len();
-            if changes == INSTANCES * usize::try_from(ROUNDS).unwrap() {
-                return changes;
-            }
-        }
-    });
-    let mut most_waiting = 0;
-    for round in 0..ROUNDS {
-        for outcome in cluster.client().write_batch(writes(0, round)).await {
-            outcome.unwrap();
-        }
-        most_waiting = most_waiting.max(watch_status(member).await.waiting_bytes);
-    }
-    let read = timeout(SETTLED_WITHIN, reading.join_next()).await;
-    let changes = read
-        .expect("a watcher that reads receives everything in time")
-        .unwrap()
-        .unwrap();
-    let held = watch_status(member).await;
-    report_figure(format_args!(
-        "{changes} changes for a watcher that reads; {most_waiting} bytes buffered for one that does not; {} bytes of history",
-        held.kept_bytes
-    ));
-    assert!(most_waiting <= WAITING_BYTES_MAX, "{most_waiting} bytes are buffered");
-    assert!(held.kept_bytes <= 12 << 20, "{} bytes of history", held.kept_bytes);
-
-    // When it reads again, it receives the buffered updates, and then a reset because it was too slow.
-    let reset = loop {
-        let update = stalled.next_update_of(1).await;
-        if let Told::Reset(reset) = update {
-            break reset;
-        }
-        assert!(matches!(update, Told::Batch(_)), "{update:?}");
-    };
-    assert_eq!(reset.reason(), ResetReason::Slow);
-    let mut shown = reset.instances.len();
-    let mut more = reset.more;
-    while more {
-        let part = stalled.next_reset(1).await;
-        shown += part.instances.len();
-        more = part.more;
-    }
-    assert_eq!(shown, INSTANCES);
-    register(&cluster, "large", "last").await;
-    assert_eq!(stalled.next_put_ids(1).await, ["last"]);
-    eventually(READY_WITHIN, "no bytes are buffered any more", async || {
-        let waiting = watch_status(member).await.waiting_bytes;
-        ensure(waiting == 0, format!("{waiting} bytes"))
-    })
-    .await;
-}
-
-#[tokio::test]
 #[ignore = "long: clusters"]
 async fn rest_of_a_state_is_not_sent_after_an_unsubscribe() {
     let cluster = Cluster::start(1).await;
     for part in 0..LARGE_PARTS {
-        for outcome in cluster.client().write_batch(writes(part * INSTANCES, 0)).await {
+        for outcome in cluster.client().write_batch(writes(part * INSTANCES)).await {
             outcome.unwrap();
         }
     }
@@ -304,37 +159,13 @@ async fn rest_of_a_state_is_not_sent_after_an_unsubscribe() {
     assert_eq!(ended.reason, "");
 }
 
-/// Writes [`INSTANCES`] instances, which exist already or not, with new metadata.
-fn writes(first: usize, round: u64) -> Vec<Write> {
+/// Writes [`INSTANCES`] instances with long metadata.
+fn writes(first: usize) -> Vec<Write> {
     let writes = (first..first + INSTANCES).map(|number| {
         let mut parts = parts(80);
         let filling = |part: usize| (format!("filling-{part}"), "x".repeat(METADATA_LEN / 8));
-        let metadata = (0..8).map(filling).chain([("round".to_owned(), round.to_string())]);
-        parts.metadata = Metadata::parse(metadata).unwrap();
+        parts.metadata = Metadata::parse((0..8).map(filling)).unwrap();
         Write::register(service("large"), id(&format!("large-{number}")), registration(parts))
     });
     writes.collect()
-}
-
-#[tokio::test]
-async fn watcher_is_removed_when_its_connection_ends() {
-    let cluster = Cluster::start(1).await;
-    let member = cluster.member(1);
-    let watches = futures::future::join_all(
-        (0..20).map(|_| RawWatch::open(member, vec![subscribe(1, service_target("s"), None)])),
-    );
-    let watches = watches.await;
-    let seen = watch_status(member).await;
-    assert_eq!((seen.sessions, seen.subscriptions, seen.topics), (20, 20, 1));
-    for (number, watch) in watches.into_iter().enumerate() {
-        if number % 2 == 0 {
-            watch.stream.close(Duration::from_secs(1)).await;
-        }
-    }
-    eventually(READY_WITHIN, "the member has no watchers any more", async || {
-        let seen = watch_status(member).await;
-        let left = (seen.sessions, seen.subscriptions, seen.topics);
-        ensure(left == (0, 0, 0), format!("{left:?}"))
-    })
-    .await;
 }

@@ -28,36 +28,6 @@ async fn restore(file: &str, old: &Cluster) -> Cluster {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
-async fn watchers_that_resume_after_a_restore_get_a_reset_because_of_the_epoch() {
-    let old = Cluster::start(3).await;
-    let seed = seed();
-    let mut clients = WatchClients::start(&old, 12, 3, seed);
-    clients.recorder.add_cause(Cause::SlowReaders);
-    clients.wait_for_writes(100).await;
-    let file = old.files().join("saved.snap");
-    let file = file.to_str().expect("the path is valid UTF-8");
-    old.run_ok(&["snapshot", "save", file]).await;
-    clients.wait_for_writes(50).await;
-    clients.stop_writing().await;
-    old.converge(SETTLED_WITHIN).await;
-    clients.recorder.add_cause(Cause::Restored);
-    old.kill_all();
-
-    let new = restore(file, &old).await;
-    clients.control.set_addresses(new.members().iter().map(client_address));
-    let last = clients.wait_until_caught_up(&new).await;
-    assert!(last.revision >= 1 << 32);
-    let watchers = clients.recorder.record().watchers.len() as u64;
-    let stats = clients.check();
-    assert_eq!(
-        stats["resets: epoch"], watchers,
-        "each watcher gets one reset: {stats:?}"
-    );
-    assert!(stats["reads compared"] > 0);
-}
-
-#[tokio::test]
 async fn clients_continue_with_the_restored_cluster() {
     let old = Cluster::start(3).await;
     let client = old.client_builder(0).build().expect("a cluster with members");

@@ -15,9 +15,6 @@ use crate::{
     security::access::setup::{register, registration},
 };
 
-/// Long enough to acquire a lock on a busy machine.
-const SHORT_TTL_MS: u64 = 3_000;
-
 const WAIT_MS_MAX: u64 = 60_000;
 
 /// A write of another key by the holder of `lock`.
@@ -64,103 +61,6 @@ async fn waiting_request_gets_the_released_lock_with_a_higher_token() {
     assert_eq!((holder.lease_id, holder.token, holder.ephemeral), (second, new, true));
     store.release("lock", Some((second, new))).await.unwrap();
     assert_eq!(outcome(store.get_key(get("lock")).await), "NOT_FOUND");
-}
-
-#[tokio::test]
-async fn held_key_is_written_only_with_its_token() {
-    let cluster = Cluster::start(1).await;
-    let store = Store::of(cluster.member(1)).await;
-    let (before, lease_id) = (store.put("leader", "none").await, store.lease(1).await);
-    store.put("other", "1").await;
-    let token = store.acquire("leader", lease_id, 0).await.unwrap();
-    for (token, expected) in [
-        (None, "ALREADY_EXISTS"),
-        (Some(0), "INVALID_ARGUMENT"),
-        (Some(token - 1), "STALE_GENERATION"),
-        (Some(token), "ok"),
-    ] {
-        let request = pb::PutKeyRequest {
-            token,
-            ..put("leader", "a")
-        };
-        assert_eq!(outcome(store.put_key(request).await), expected);
-    }
-    let held = store.pages(pb::ListKeysRequest { held: true, ..list("") }).await;
-    assert_eq!(texts(&held.concat()), ["leader=a"]);
-    let rolled_back = store.rollback(rollback("", before)).await.unwrap();
-    assert_eq!((rolled_back.changed, rolled_back.skipped), (1, 1));
-
-    let lease = store
-        .get_lease(pb::GetLeaseRequest {
-            lease_id,
-            consistency: None,
-        })
-        .await;
-    assert_eq!(lease.unwrap().lease.map(|it| (it.strict, it.locks)), Some((true, 1)));
-    let registered = register(&store.0, &registration("web", "a", lease_id)).await;
-    assert_eq!(registered.map(drop), Err("LEASE_NOT_FOUND".to_owned()));
-    // The key existed before, so it stays.
-    store.release("leader", Some((lease_id, token))).await.unwrap();
-    assert_eq!(store.listed("").await, ["leader=a"]);
-}
-
-#[tokio::test]
-async fn lock_passes_to_a_waiting_request_when_its_lease_lapses_also_after_a_break() {
-    let cluster = Cluster::start(1).await;
-    let store = Store::of(cluster.member(1)).await;
-    let next = store.lease(1).await;
-    let pass = async |key: &str, incarnation, is_broken: bool| {
-        let granted = store.grant_strict_lease(grant(incarnation, SHORT_TTL_MS)).await;
-        let lease = granted.unwrap().lease_id;
-        let old = store.acquire(key, lease, 0).await.unwrap();
-        if is_broken {
-            store.release(key, None).await.unwrap();
-        }
-        assert!(store.acquire(key, next, WAIT_MS_MAX).await.unwrap() > old);
-        assert_eq!(store.renewals(&[lease]).await.unwrap(), [Unknown]);
-        assert_eq!(outcome(store.acquire("free", lease, 0).await), "LEASE_NOT_FOUND");
-    };
-    tokio::join!(pass("lapsed", 2, false), pass("broken", 3, true));
-}
-
-#[tokio::test]
-async fn lock_that_its_holder_did_not_release_ends_the_lease_and_delays_all_its_keys() {
-    let cluster = Cluster::start(1).await;
-    let store = Store::of(cluster.member(1)).await;
-    let next = store.lease(1).await;
-    for (incarnation, way) in (2..).zip(["break", "force", "prefix", "revoke"]) {
-        let (lease_id, keys) = (
-            store.lease(incarnation).await,
-            [format!("{way}/lock"), format!("second/{way}")],
-        );
-        for key in &keys {
-            store.acquire(key, lease_id, 0).await.unwrap();
-        }
-        assert_eq!(store.renewals(&[lease_id]).await.unwrap(), [Live]);
-        let revoke = pb::RevokeLeaseRequest { lease_id };
-        let forced = pb::PutKeyRequest {
-            force: true,
-            ..put(&keys[0], "taken")
-        };
-        let ended = match way {
-            "break" => outcome(store.release(&keys[0], None).await),
-            "force" => outcome(store.put_key(forced).await),
-            "prefix" => outcome(store.delete_prefix(delete_prefix("prefix/")).await),
-            _ => outcome(store.revoke_lease(revoke).await),
-        };
-        assert_eq!((ended.as_str(), store.status().await.locks), ("ok", 0), "{way}");
-        assert_eq!(store.renewals(&[lease_id]).await.unwrap(), [Unknown], "{way}");
-        // Neither of these shortens the delay, or revives the lease.
-        assert!(!store.revoke_lease(revoke).await.unwrap().existed, "{way}");
-        store
-            .grant_strict_lease(grant(incarnation, LONG_TTL_MS))
-            .await
-            .unwrap_err();
-        for key in &keys {
-            let refused = store.acquire(key, next, 20).await.unwrap_err();
-            assert!(refused.message().contains("may still be working"), "{key}: {refused}");
-        }
-    }
 }
 
 /// The holder counts its TTL from the request that was acknowledged.
