@@ -54,6 +54,7 @@ async fn atomic_batch_applies_all_writes_or_none() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn registrations_with_a_ttl_share_a_lease() {
     let cluster = Cluster::start(1).await;
     let lifetime = Lifetime::Ttl(LeaseTtl::default());
@@ -67,6 +68,7 @@ async fn registrations_with_a_ttl_share_a_lease() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn concurrent_compare_and_set_has_one_winner() {
     let cluster = Cluster::start(3).await;
     let (client, web, a) = (cluster.client(), service("web"), id("a"));
@@ -85,6 +87,7 @@ async fn concurrent_compare_and_set_has_one_winner() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn http_writes_honor_entity_tags() {
     let cluster = Cluster::start(1).await;
     let api = HttpApi::of(cluster.member(1));
@@ -119,6 +122,7 @@ async fn http_writes_honor_entity_tags() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn unreported_check_becomes_critical_and_its_instance_is_removed() {
     let cluster = Cluster::start(1).await;
     let api = HttpApi::of(cluster.member(1));

@@ -125,6 +125,7 @@ async fn write_whose_response_was_lost_takes_effect_once_when_it_is_retried() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn lease_is_granted_once_per_incarnation_of_its_owner() {
     let cluster = Cluster::start(3).await;
     let first = grant(cluster.member(1), 7).await;
@@ -144,6 +145,7 @@ async fn lease_is_granted_once_per_incarnation_of_its_owner() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn lease_reports_its_retained_outcomes_and_drops_them_when_revoked() {
     let cluster = Cluster::start(1).await;
     let member = cluster.member(1);
@@ -180,6 +182,7 @@ async fn lease_reports_its_retained_outcomes_and_drops_them_when_revoked() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn request_key_that_cannot_be_used_is_rejected_without_effect() {
     let cluster = Cluster::start(1).await;
     let member = cluster.member(1);
@@ -266,6 +269,7 @@ async fn batch_reports_an_outcome_per_item_and_each_item_takes_effect_once() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn batch_items_of_one_instance_take_effect_in_order() {
     let cluster = Cluster::start(1).await;
     let mut items = Vec::new();

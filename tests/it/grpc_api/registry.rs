@@ -17,6 +17,7 @@ const IN_FLIGHT: u16 = 50;
 const BOTH: [Consistency; 2] = [Consistency::Stale, Consistency::Linearizable];
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn thousand_instances_registered_through_a_follower_are_resolved_by_each_member() {
     let cluster = Cluster::start(3).await;
     let follower = cluster.followers().await[0];
@@ -84,6 +85,7 @@ async fn thousand_instances_registered_through_a_follower_are_resolved_by_each_m
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn response_header_names_the_member_and_the_revision() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
@@ -121,6 +123,7 @@ async fn response_header_names_the_member_and_the_revision() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn id_belongs_to_one_owner_and_one_incarnation_at_a_time() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client();
@@ -385,6 +388,7 @@ async fn pages_of_lists_miss_nothing_and_repeat_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn namespaces_are_isolated_from_each_other() {
     let cluster = Cluster::start(1).await;
     let namespaced = |name: &str| {

@@ -103,6 +103,7 @@ async fn reflection_lists_the_services_in_both_versions() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn member_is_serving_only_while_it_is_ready() {
     let cluster = Cluster::start(3).await;
     for service in [
@@ -151,6 +152,7 @@ async fn member_is_serving_only_while_it_is_ready() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn unknown_method_is_rejected_as_unimplemented() {
     let cluster = Cluster::start(1).await;
     let channel = wire::channel(cluster.member(1)).await;

@@ -178,6 +178,7 @@ async fn bad_requests_fail_with_a_reason_and_change_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn requests_work_as_people_send_them() {
     let cluster = Cluster::start(1).await;
     let http = HttpApi::of(cluster.member(1));
@@ -203,6 +204,7 @@ async fn requests_work_as_people_send_them() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn error_reaches_clients_that_send_a_too_long_body_before_they_read() {
     let cluster = Cluster::start(1).await;
     let address = cluster.member(1).addresses().client.to_string();

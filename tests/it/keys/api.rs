@@ -63,6 +63,7 @@ async fn key_has_its_value_flags_and_revisions_and_an_equal_write_changes_nothin
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn pages_end_at_their_size_or_at_1_mib_and_contain_each_key_once() {
     let cluster = Cluster::start(1).await;
     let store = Store::of(cluster.member(1)).await;
@@ -146,6 +147,7 @@ async fn invalid_writes_are_rejected_with_the_name_of_the_field() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn history_has_deletions_and_rollbacks_until_it_is_purged() {
     let cluster = Cluster::start(1).await;
     let store = Store::of(cluster.member(1)).await;

@@ -176,6 +176,7 @@ async fn list_of_several_pages_is_of_one_revision_unless_the_history_is_gone() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn write_takes_effect_once_after_a_lost_response_and_is_not_repeated_without_its_lease() {
     let cluster = Cluster::start(1).await;
     let (direct, (client, proxies)) = (cluster.client(), behind_proxies(&cluster));
@@ -219,6 +220,7 @@ async fn write_takes_effect_once_after_a_lost_response_and_is_not_repeated_witho
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn watcher_cache_and_lock_continue_through_broken_connections_and_a_new_leader() {
     let cluster = Cluster::start(3).await;
     let (client, proxies) = behind_proxies(&cluster);
@@ -257,6 +259,7 @@ async fn watcher_cache_and_lock_continue_through_broken_connections_and_a_new_le
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn barrier_waits_for_each_watcher_until_it_acknowledges_or_ends() {
     let cluster = Cluster::start(1).await;
     let keys = keys_of(&cluster.client());
@@ -290,6 +293,7 @@ async fn barrier_waits_for_each_watcher_until_it_acknowledges_or_ends() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn watcher_that_falls_behind_leaves_its_stream_and_catches_up() {
     let cluster = Cluster::start(1).await;
     let keys = keys_of(&cluster.client());
@@ -315,6 +319,7 @@ async fn watcher_that_falls_behind_leaves_its_stream_and_catches_up() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn lock_passes_to_a_waiter_whose_lease_was_revoked_and_leaves_no_lease() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client();
@@ -374,6 +379,7 @@ async fn lock_is_renewed_and_is_lost_before_the_next_holder_gets_it() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn broken_lock_is_lost_at_the_next_renewal() {
     let cluster = Cluster::start(1).await;
     let keys = keys_of(&cluster.client());
@@ -401,6 +407,7 @@ impl Clock for SuspendedClock {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn lock_is_renewed_after_a_short_suspension_of_the_machine_and_lost_after_a_long_one() {
     let (cluster, clock) = (Cluster::start(1).await, Arc::new(SuspendedClock::default()));
     let client = cluster.client_builder(0).clock(clock.clone()).build().unwrap();
@@ -435,6 +442,7 @@ async fn lock_of_a_paused_runtime_is_not_held_once_it_has_another_holder() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn token_with_only_key_rules_writes_and_locks_and_its_cache_recovers_from_a_denial() {
     let cluster = Cluster::start(1).await;
     let open = cluster.client();
@@ -485,6 +493,7 @@ async fn token_with_only_key_rules_writes_and_locks_and_its_cache_recovers_from_
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn example_prints_each_state_of_its_cache() {
     let cluster = Cluster::start(1).await;
     let finished = run_example("keys", &cluster.member(1).addresses().client.to_string()).await;

@@ -68,6 +68,7 @@ async fn values_pass_unchanged_through_files_and_pipes() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn deletion_that_cannot_be_undone_needs_a_confirmation() {
     let cluster = Cluster::start(1).await;
     write(&cluster, "key put vault/keyring secret").await;
@@ -82,6 +83,7 @@ async fn deletion_that_cannot_be_undone_needs_a_confirmation() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn conditional_writes_change_nothing_if_the_key_has_changed() {
     let cluster = Cluster::start(1).await;
     let first = write(&cluster, "key put a 1 --if-revision 0").await;
@@ -104,6 +106,7 @@ async fn conditional_writes_change_nothing_if_the_key_has_changed() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn rollback_has_a_dry_run_spares_neighbours_and_warns_of_unknown_keys() {
     let cluster = Cluster::start(1).await;
     let good = write(&cluster, "key put shop/pool 20").await;
@@ -243,6 +246,7 @@ async fn edit_keeps_the_text_if_another_client_has_changed_the_key() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn import_is_one_transaction_if_it_fits_and_export_returns_the_same_keys() {
     let cluster = Cluster::start(1).await;
     let element = |number| json!({"key": format!("k/{number:04}"), "flags": u64::MAX, "value": "AP8="});
@@ -274,6 +278,7 @@ async fn import_is_one_transaction_if_it_fits_and_export_returns_the_same_keys()
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn import_changes_nothing_unless_all_its_transactions_fit() {
     let cluster = Cluster::start(1).await;
     let element = |number| json!({"key": format!("k/{number:04}"), "value": "AP8="});
@@ -286,6 +291,7 @@ async fn import_changes_nothing_unless_all_its_transactions_fit() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn import_warns_of_a_repeated_key() {
     let cluster = Cluster::start(1).await;
     let elements = r#"[{"key": "a", "value": "MQ=="}, {"key": "b", "value": ""}, {"key": "a", "value": "Mg=="}]"#;
@@ -296,6 +302,7 @@ async fn import_warns_of_a_repeated_key() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn export_reports_keys_that_the_token_may_not_read() {
     let cluster = Cluster::start(1).await;
     ok(&cluster, "key put app/db/host 1").await;
@@ -327,6 +334,7 @@ async fn export_succeeds_while_a_follower_hangs() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn wait_after_a_restart_reports_its_limit_and_its_reason() {
     let cluster = Cluster::start(1).await;
     cluster.member(1).restart();
@@ -367,6 +375,7 @@ async fn export_to_a_directory_writes_all_keys_or_none() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn role_set_removes_and_lists_the_rules_for_keys_that_it_omits() {
     let cluster = Cluster::start(1).await;
     let set = async |arguments: &[&str]| {

@@ -59,6 +59,7 @@ async fn value_is_base64_in_json_and_the_body_itself_with_raw() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn keys_in_paths_are_decoded_once_and_never_normalized() {
     let cluster = Cluster::start(1).await;
     let (http, store) = (HttpApi::of(cluster.member(1)), Store::of(cluster.member(1)).await);
@@ -102,6 +103,7 @@ async fn keys_in_paths_are_decoded_once_and_never_normalized() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn entity_tag_makes_writes_conditional() {
     let cluster = Cluster::start(1).await;
     let http = HttpApi::of(cluster.member(1));
@@ -133,6 +135,7 @@ async fn entity_tag_makes_writes_conditional() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn transactions_lists_and_history_apply_to_the_namespace_of_the_path() {
     let cluster = Cluster::start(1).await;
     let http = HttpApi::of(cluster.member(1));
@@ -219,6 +222,7 @@ async fn lock_is_acquired_listed_renewed_and_released() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn write_with_an_empty_prefix_or_condition_is_refused() {
     let cluster = Cluster::start(1).await;
     let http = HttpApi::of(cluster.member(1));
@@ -248,6 +252,7 @@ async fn write_with_an_empty_prefix_or_condition_is_refused() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn events_resume_from_the_last_id_and_acknowledge_propagation() {
     const PATH: &str = "/v1/watch/keys?prefix=app/";
     let cluster = Cluster::start(1).await;

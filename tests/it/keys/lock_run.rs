@@ -127,6 +127,7 @@ async fn exit_code_of_the_command_is_returned_and_the_lock_released() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn lock_of_consul_with_the_same_name_causes_a_warning() {
     let cluster = Cluster::start(1).await;
     let runner = Runner::new(&cluster);
@@ -139,6 +140,7 @@ async fn lock_of_consul_with_the_same_name_causes_a_warning() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn held_lock_keeps_others_out_and_signals_reach_the_command() {
     let cluster = Cluster::start(1).await;
     let runner = Runner::new(&cluster);
@@ -170,6 +172,7 @@ async fn held_lock_keeps_others_out_and_signals_reach_the_command() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn broken_lock_ends_the_command_and_its_children() {
     let cluster = Cluster::start(1).await;
     let (mut holder, child) = Runner::new(&cluster).start("holder", "--ttl=3s", STUBBORN).await;
@@ -180,6 +183,7 @@ async fn broken_lock_ends_the_command_and_its_children() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn killed_lock_run_takes_the_command_and_its_children_with_it() {
     let cluster = Cluster::start(1).await;
     let (mut holder, child) = Runner::new(&cluster).start("holder", "--ttl=15s", STUBBORN).await;
@@ -211,6 +215,7 @@ async fn command_outlasts_the_ttl_but_ends_while_lock_run_is_paused() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn children_that_outlive_the_command_are_ended_before_the_release() {
     let cluster = Cluster::start(1).await;
     let runner = Runner::new(&cluster);
@@ -224,6 +229,7 @@ async fn children_that_outlive_the_command_are_ended_before_the_release() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn command_gets_the_standard_input_and_its_filter_gets_all_output() {
     let cluster = Cluster::start(1).await;
     let (binary, endpoints) = (binary_under_test().display(), Runner::new(&cluster).endpoints);

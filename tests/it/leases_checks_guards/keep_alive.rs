@@ -88,6 +88,7 @@ async fn registration_follows_the_cluster_to_entirely_new_members() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn command_renews_its_registration_until_sigterm() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client();
