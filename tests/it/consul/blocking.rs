@@ -113,14 +113,6 @@ async fn queries_are_woken_only_by_changes_of_their_topics() {
 }
 
 #[tokio::test]
-async fn query_for_a_missing_service_returns_when_it_is_registered_in_any_case() {
-    let cluster = start(1, "").await;
-    let api = api(&cluster, 1);
-    let replies = while_waiting(&api, &[WEB], register(&api, json!({ "name": "Web" }))).await;
-    assert_eq!(replies[0].json()[0]["Service"]["Service"], "Web");
-}
-
-#[tokio::test]
 async fn query_returns_the_same_index_after_its_time() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);

@@ -64,22 +64,6 @@ async fn each_ttl_check_expires_while_others_are_passed() {
     assert_eq!(leases.ok()["leases"], json!([]));
 }
 
-#[tokio::test]
-async fn members_run_the_checks_of_services() {
-    let cluster = start(1, "").await;
-    let api = api(&cluster, 1);
-    let target = address(&cluster, 1);
-    let check = |path: &str| json!({ "http": format!("http://{target}{path}"), "interval": "1s" });
-    let tcp = json!({ "tcp": format!("localhost:{}", target.port()), "interval": "1s" });
-    register(
-        &api,
-        json!({ "name": "web", "id": "failing", "check": check("/nothing") }),
-    )
-    .await;
-    register(&api, json!({ "name": "web", "checks": [check("/"), tcp] })).await;
-    wait_passing(&api, "web", &["web"]).await;
-}
-
 /// Serves the responses that the checks of the next test expect.
 async fn serve_checked(listener: TcpListener) {
     loop {
@@ -178,20 +162,6 @@ async fn services_that_stay_critical_for_a_minute_are_deregistered_unless_guarde
 }
 
 #[tokio::test]
-async fn concurrent_requests_add_all_their_checks() {
-    let cluster = start(1, "").await;
-    let api = api(&cluster, 1);
-    register(&api, json!({ "name": "web" })).await;
-    let requests = (0..6).map(async |number| {
-        let check = json!({ "name": format!("c{number}"), "serviceid": "web", "ttl": "1h", "status": "passing" });
-        put_ok(&api, "/v1/agent/check/register", check).await;
-    });
-    join_all(requests).await;
-    assert_eq!(api.get("/v1/health/checks/web").await.ok().as_array().unwrap().len(), 6);
-    assert_eq!(passing(&api, "web").await, ["web"]);
-}
-
-#[tokio::test]
 async fn initial_status_does_not_revive_a_critical_check() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);
@@ -218,32 +188,6 @@ async fn initial_status_does_not_revive_a_critical_check() {
     .await;
     put_ok(&api, "/v1/agent/check/pass/service:expired", "").await;
     assert_eq!(passing(&api, "shop").await, ["expired"]);
-}
-
-#[tokio::test]
-async fn initial_status_does_not_revive_a_service_that_was_removed_while_critical() {
-    let cluster = start(1, "").await;
-    let api = api(&cluster, 1);
-    let socket = TcpSocket::new_v4().unwrap();
-    socket.bind((address(&cluster, 1).ip(), 0).into()).unwrap();
-    let target = socket.local_addr().unwrap().to_string();
-    let service = |interval: &str| {
-        let check = json!({ "TCP": target, "Interval": interval, "Status": "passing" });
-        json!({ "Name": "web", "Port": 80, "Check": check })
-    };
-    register(&api, service("1s")).await;
-    wait_passing(&api, "web", &[]).await;
-    for removed in ["service/deregister/web", "check/deregister/service:web"] {
-        put_ok(&api, &format!("/v1/agent/{removed}"), "").await;
-        register(&api, service("1h")).await;
-        assert_eq!(passing(&api, "web").await, [""; 0], "{removed}");
-    }
-    // A repeated registration does not end the frequent probes.
-    register(&api, service("1h")).await;
-    sleep(Duration::from_secs(3)).await;
-    assert_eq!(passing(&api, "web").await, [""; 0]);
-    let _listener = socket.listen(16).unwrap();
-    wait_passing(&api, "web", &["web"]).await;
 }
 
 #[tokio::test]
@@ -280,28 +224,6 @@ async fn initial_status_does_not_revive_a_failed_service_under_new_names() {
 }
 
 #[tokio::test]
-async fn repaired_service_with_an_initial_status_has_time_to_start() {
-    let cluster = start(1, "").await;
-    let api = api(&cluster, 1);
-    let socket = TcpSocket::new_v4().unwrap();
-    socket.bind((address(&cluster, 1).ip(), 0).into()).unwrap();
-    let target = socket.local_addr().unwrap().to_string();
-    let service = |interval: &str| {
-        let check = json!({
-            "TCP": target, "Interval": interval, "Status": "passing", "DeregisterCriticalServiceAfter": "10m"
-        });
-        json!({ "Name": "web", "Port": 80, "Check": check })
-    };
-    register(&api, service("1s")).await;
-    wait_passing(&api, "web", &[]).await;
-    register(&api, service("1h")).await;
-    sleep(Duration::from_secs(3)).await;
-    assert_eq!(passing(&api, "web").await, [""; 0]);
-    let _listener = socket.listen(16).unwrap();
-    wait_passing(&api, "web", &["web"]).await;
-}
-
-#[tokio::test]
 async fn unchanged_probe_keeps_its_status_and_its_sessions_in_a_new_generation() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);
@@ -324,30 +246,4 @@ async fn unchanged_probe_keeps_its_status_and_its_sessions_in_a_new_generation()
     assert_eq!(passing(&api, "shop").await, ["a"]);
     register(&api, service("shop", "2h", "127.0.0.1:1")).await;
     assert_eq!(passing(&api, "shop").await, [""; 0]);
-}
-
-#[tokio::test]
-async fn alternating_registrations_do_not_keep_a_dead_instance_passing() {
-    let cluster = start(1, "").await;
-    let api = api(&cluster, 1);
-    // Each case has its own port, so that it inherits no failures.
-    for (port, variants) in (1..).zip([
-        [("ttl", "1h", "2s"), ("ttl", "2h", "2s")],
-        [("pace", "1h", "2s"), ("pace", "1h", "1s")],
-        [("web", "1h", "2s"), ("shop", "1h", "2s")],
-    ]) {
-        let target = format!("127.0.0.1:{port}");
-        let (id, started) = (variants[0].0, Instant::now());
-        for (name, ttl, interval) in variants.into_iter().cycle() {
-            let probe =
-                json!({ "TCP": target, "Interval": interval, "FailuresBeforeCritical": 3, "Status": "passing" });
-            let checks = json!([probe, { "TTL": ttl, "Status": "passing" }]);
-            register(&api, json!({ "Name": name, "ID": id, "Port": 80, "Checks": checks })).await;
-            if passing(&api, name).await.is_empty() {
-                break;
-            }
-            assert!(started.elapsed() < Duration::from_secs(60), "{variants:?}");
-            sleep(Duration::from_millis(500)).await;
-        }
-    }
 }

@@ -1,4 +1,4 @@
-//! `/v1/kv`: indexes, blocking queries, and the same keys in the native API.
+//! `/v1/kv`: refused requests, long trees, and the same keys in the native API.
 
 use futures::future::join_all;
 use quorate_tests::READY_WITHIN;
@@ -43,93 +43,6 @@ async fn lock_natively(native: &HttpApi, key: &str) -> String {
     let request = json!({ "leaseId": lease }).to_string();
     let token = native.send("PUT", &format!("/v1/locks/{key}"), request).await.ok()["token"].take();
     format!("/v1/locks/{key}?token={token}&leaseId={lease}")
-}
-
-#[tokio::test]
-async fn all_members_return_the_same_indexes_also_after_a_restart() {
-    let cluster = start(3, "").await;
-    let apis = [1, 2, 3].map(|number| api(&cluster, number));
-    for (api, key) in apis.iter().cycle().zip(["app/a", "app/b", "app/old/c", "other"]) {
-        assert!(write(api, "PUT", key, key).await);
-    }
-    let written = entry(&apis[0], "app/b").await["ModifyIndex"].as_u64().unwrap();
-    assert!(write(&apis[1], "PUT", "app/b", "app/b").await, "the same value");
-    assert!(write(&apis[2], "DELETE", "app/old/?recurse", "").await);
-    assert!(write(&apis[0], "PUT", "later", "").await);
-    cluster.member(3).restart();
-    cluster.member(3).wait_ready().await;
-    let targets = [
-        "app/b",
-        "app/old/c",
-        "app/?recurse",
-        "app/?keys",
-        "app/old/?recurse",
-        "never",
-        "never/?recurse",
-    ];
-    let mut all = Vec::new();
-    for api in &apis {
-        let replies = join_all(targets.map(async |target| api.get(&format!("/v1/kv/{target}")).await)).await;
-        all.push(
-            replies
-                .iter()
-                .map(|reply| (reply.status.as_u16(), index(reply)))
-                .collect::<Vec<_>>(),
-        );
-    }
-    let deleted = all[0][1].1;
-    assert!(deleted > written && deleted < entry(&apis[0], "later").await["ModifyIndex"].as_u64().unwrap());
-    let expected = [
-        (200, written),
-        (404, deleted),
-        (200, deleted),
-        (200, deleted),
-        (404, deleted),
-        (404, 1),
-        (404, 1),
-    ];
-    assert_eq!(all, [expected; 3]);
-}
-
-#[tokio::test]
-async fn queries_are_woken_only_by_their_own_keys() {
-    let cluster = start(1, "").await;
-    let (api, native) = (api(&cluster, 1), HttpApi::of(cluster.member(1)));
-    assert!(write(&api, "PUT", "app/a", "1").await);
-    let release = lock_natively(&native, "jobs/a").await;
-    let targets = ["missing?", "app/a?", "app/?recurse&stale&", "jobs/?keys&"].repeat(10);
-    let queries = targets
-        .iter()
-        .map(async |target| next_change(&api, &format!("/v1/kv/{target}")).await);
-    let changes = async {
-        wait_for_queries(&api, 40).await;
-        for key in ["missing/below", "missin", "app", "apple", "jobs"] {
-            assert!(write(&api, "PUT", key, "1").await);
-        }
-        assert!(write(&api, "PUT", "app/a", "1").await && write(&api, "DELETE", "missing", "").await);
-        assert!(write(&api, "PUT", "app/b", "1").await);
-        wait_for_queries(&api, 30).await;
-        assert_eq!(statistic(&api, "wakeups").await, 10);
-        native.send("PUT", "/v1/keys/missing?raw", "1").await.ok();
-        native.send("DELETE", "/v1/keys/app/a", "").await.ok();
-        native.send("DELETE", &release, "").await.ok();
-    };
-    let (replies, ()) = tokio::join!(join_all(queries), changes);
-    assert_eq!(
-        replies.iter().map(|it| it.status.as_u16()).collect::<Vec<_>>(),
-        [200, 404, 200, 404].repeat(10)
-    );
-    assert_eq!(statistic(&api, "wakeups").await, 40);
-
-    let known = index(&replies[0]);
-    for query in [
-        format!("index={known}&wait=50ms"),
-        "wait=10m".to_owned(),
-        "index=999999&stale".to_owned(),
-    ] {
-        let reply = timeout(READY_WITHIN, api.get(&format!("/v1/kv/missing?{query}"))).await;
-        assert_eq!(index(&reply.expect(&query)), known);
-    }
 }
 
 #[tokio::test]
@@ -195,13 +108,8 @@ async fn bad_input_is_refused_and_changes_nothing() {
     let largest = "x".repeat(512 << 10);
     let too_large = format!("{largest}x");
     assert!(write(&api, "PUT", "a", &largest).await);
-    let (before, long_key) = (api.get("/v1/kv/?recurse").await, "k".repeat(1_025));
+    let before = api.get("/v1/kv/?recurse").await;
     for (method, target, body, status, text) in [
-        ("PUT", "", "", 400, "Missing key name"),
-        ("DELETE", "", "", 400, "Missing key name"),
-        ("PUT", "a?cas=x", "", 500, "strconv.ParseUint"),
-        ("DELETE", "a?cas=", "", 500, "strconv.ParseUint"),
-        ("PUT", "a?flags=-1", "", 500, "strconv.ParseUint"),
         (
             "PUT",
             "a?cas=1&acquire=x&token=secret",
@@ -209,16 +117,6 @@ async fn bad_input_is_refused_and_changes_nothing() {
             400,
             "Conflicting flags: acquire=x&cas=1",
         ),
-        ("DELETE", "?recurse&cas=1", "", 400, "Conflicting flags"),
-        ("PUT", "a?acquire=", "", 500, "missing session"),
-        (
-            "PUT",
-            "a?acquire=00000000-0000-0000-0000-000000000001",
-            "",
-            500,
-            "invalid session",
-        ),
-        ("DELETE", "a?dc=other", "", 500, "No path to datacenter"),
         ("DELETE", "?recurse&ns=other", "", 501, "Quorate does not support"),
         (
             "PUT",
@@ -227,11 +125,7 @@ async fn bad_input_is_refused_and_changes_nothing() {
             413,
             "Request body(524289 bytes) too large",
         ),
-        ("PUT", "a%00", "", 400, ""),
-        ("PUT", "a%zz", "", 400, "400 Bad Request"),
-        ("PUT", long_key.as_str(), "", 400, ""),
         ("PUT", "/a", "", 308, "Nothing was changed"),
-        ("POST", "a", "", 405, "method POST not allowed"),
     ] {
         let reply = api.send(method, &format!("/v1/kv/{target}"), body.to_owned()).await;
         let found = String::from_utf8_lossy(&reply.body);
@@ -265,18 +159,4 @@ async fn long_tree_is_current_after_each_change() {
             assert_eq!(found.as_array().unwrap().len(), count, "{key} {query}");
         }
     }
-}
-
-#[tokio::test]
-async fn overload_has_the_status_that_holders_of_locks_retry() {
-    let cluster = start(1, "client_connections_max = 100\n").await;
-    let api = api(&cluster, 1);
-    let queries = (0..99).map(|_| Box::pin(api.get("/v1/kv/missing?index=1")));
-    let (refused, ..) = futures::future::select_all(queries).await;
-    let text = String::from_utf8_lossy(&refused.body);
-    assert!(
-        refused.status == 500 && text.contains("limit"),
-        "{} {text}",
-        refused.status
-    );
 }

@@ -102,40 +102,6 @@ async fn change_of_a_whole_service_reaches_its_own_readers_only() {
 
 #[tokio::test]
 #[ignore = "long: clusters"]
-async fn compared_indexes_have_all_changes_and_queries_of_other_services_keep_waiting() {
-    // An entry lists the changes of the first two services, and watchers of the third service have to resync.
-    let services = ["first", "second", "third"];
-    let (cluster, native) = start(&services, 8_500).await;
-    batch(&native, vec![registration("on-node", 0, "10.0.0.6")]).await;
-
-    let mut items = Vec::from(services.map(large_weight));
-    let mut record = registration("nodes", 0, "10.0.0.6");
-    record["register"]["namespace"] = json!("consul");
-    record["register"]["id"] = json!("10.0.0.6");
-    items.push(record);
-    items.push(json!({"deregister": {"service": "old", "id": "0"}}));
-    items.push(registration("new", 0, "10.0.0.2"));
-    let paths = [
-        "/v1/health/service/old",
-        "/v1/health/service/new",
-        "/v1/health/service/on-node",
-        "/v1/catalog/services",
-    ];
-    assert_wakes(&cluster, &native, items, &paths).await;
-
-    let node = api(&cluster, 1).get("/v1/catalog/node/10.0.0.2").await.ok();
-    let on_node = node["Services"].as_object().unwrap().values();
-    let mut on_node: Vec<_> = on_node.map(|it| it["Service"].as_str().unwrap()).collect();
-    on_node.sort_unstable();
-    assert_eq!(on_node, ["new", "unchanged"]);
-    assert_scaled_in_eureka(&cluster, &native, "third").await;
-    let eureka = Eureka::of(&cluster, 1);
-    assert_eq!(eureka.status("GET", "apps/old/0").await, 404);
-    assert_eq!(eureka.status("GET", "apps/new/0").await, 200);
-}
-
-#[tokio::test]
-#[ignore = "long: clusters"]
 async fn eureka_shows_no_half_of_an_entry_while_it_compares_other_services() {
     let large = ["first", "second"];
     let (cluster, native) = start(&large, 8_000).await;

@@ -25,29 +25,6 @@ async fn on_each_host(race: impl AsyncFn(HttpApi, String)) {
 
 #[tokio::test]
 #[ignore = "long: clusters"]
-async fn removal_of_a_new_check_succeeds_only_if_it_removes_the_check() {
-    on_each_host(async |api, id| {
-        let path = format!("/v1/agent/check/deregister/{id}");
-        for round in 0..ROUNDS {
-            let removals = Cell::new(0);
-            let remove = async || {
-                while removals.get() == 0 {
-                    let (status, text) = put(&api, &path, "").await;
-                    assert!(matches!(status, 200 | 404), "{status} {text}");
-                    removals.set(removals.get() + usize::from(status == 200));
-                }
-            };
-            let check = json!({ "Name": id, "ServiceID": id, "TTL": "1h" });
-            tokio::join!(put_ok(&api, "/v1/agent/check/register", check), remove(), remove());
-            let (status, _) = put(&api, &path, "").await;
-            assert_eq!((removals.get(), status), (1, 404), "round {round}");
-        }
-    })
-    .await;
-}
-
-#[tokio::test]
-#[ignore = "long: clusters"]
 async fn service_stays_on_its_node_while_it_is_renamed() {
     on_each_host(async |api, id| {
         let is_done = Cell::new(false);

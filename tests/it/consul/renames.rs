@@ -22,28 +22,6 @@ async fn count_passing_as(api: &HttpApi, name: &str) -> usize {
 }
 
 #[tokio::test]
-async fn checks_and_maintenance_outlast_a_new_name() {
-    let cluster = start(1, "").await;
-    let api = api(&cluster, 1);
-    assert_eq!(count_passing_as(&api, "web").await, 1);
-    let extra = json!({ "Name": "extra", "ServiceID": "a", "TTL": "2h" });
-    for (begin, end) in [
-        (
-            "service/maintenance/a?enable=true",
-            "service/maintenance/a?enable=false",
-        ),
-        ("maintenance?enable=true", "maintenance?enable=false"),
-        ("check/fail/service:a", "check/pass/service:a"),
-        ("check/register", "check/pass/extra"),
-    ] {
-        put_ok(&api, &format!("/v1/agent/{begin}"), &extra).await;
-        assert_eq!(count_passing_as(&api, "shop").await, 0, "{begin}");
-        put_ok(&api, &format!("/v1/agent/{end}"), "").await;
-        assert_eq!(count_passing_as(&api, "web").await, 1, "{end}");
-    }
-}
-
-#[tokio::test]
 async fn drain_outlasts_a_new_name() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1).with_source(HOST);

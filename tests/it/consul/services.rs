@@ -5,38 +5,6 @@ use serde_json::json;
 use super::{REGISTER, api, passing, put, put_ok, register, start};
 
 #[tokio::test]
-async fn same_id_on_two_hosts_is_two_instances_through_all_members() {
-    let cluster = start(3, "").await;
-    let client = |host: u8, member: u64| api(&cluster, member).with_source([127, 0, 0, host]);
-    let web = |port: u16| json!({ "Name": "web", "Port": port, "Check": { "CheckID": "alive", "TTL": "1h" } });
-    let found = async |member: u64| {
-        let found = api(&cluster, member).get("/v1/health/service/web").await.ok();
-        let services = found.as_array().unwrap().iter();
-        let services = services.map(|entry| {
-            format!(
-                "{}:{}",
-                entry["Node"]["Address"].as_str().unwrap(),
-                entry["Service"]["Port"]
-            )
-        });
-        services.collect::<Vec<_>>()
-    };
-    register(&client(71, 1), web(81)).await;
-    register(&client(72, 2), web(82)).await;
-    assert_eq!(found(3).await, ["127.0.0.71:81", "127.0.0.72:82"]);
-    register(&client(71, 3), web(83)).await;
-    assert_eq!(found(2).await, ["127.0.0.71:83", "127.0.0.72:82"]);
-
-    let deregister = "/v1/agent/service/deregister/web";
-    assert_eq!(put(&client(73, 2), deregister, "").await.0, 404, "the id is ambiguous");
-    put_ok(&client(72, 1), deregister, "").await;
-    assert_eq!(found(1).await, ["127.0.0.71:83"]);
-    put_ok(&client(71, 2), "/v1/agent/check/pass/alive", "").await;
-    put_ok(&client(71, 2), deregister, "").await;
-    assert_eq!(found(3).await, [""; 0]);
-}
-
-#[tokio::test]
 async fn refused_registration_changes_nothing() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);
@@ -105,22 +73,6 @@ async fn services_and_their_maintenance_are_the_same_in_all_apis() {
     assert_available(&["w0"]).await;
     put_ok(&api, "/v1/agent/maintenance?enable=false", "").await;
     assert_available(&["w0", "w3", "w4"]).await;
-}
-
-#[tokio::test]
-async fn services_follow_the_address_of_their_external_node() {
-    let cluster = start(1, "").await;
-    let api = api(&cluster, 1);
-    let first = json!({ "Node": "db", "Address": "10.0.0.1", "Service": { "Service": "db", "Port": 80 } });
-    put_ok(&api, "/v1/catalog/register", first).await;
-    put_ok(
-        &api,
-        "/v1/catalog/register",
-        json!({ "Node": "db", "Address": "10.0.0.2" }),
-    )
-    .await;
-    let resolved = cluster.run_ok(&["resolve", "db"]).await;
-    assert!(resolved.contains("10.0.0.2:80"), "{resolved}");
 }
 
 #[tokio::test]

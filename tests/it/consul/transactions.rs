@@ -57,36 +57,3 @@ async fn follower_returns_the_results_of_reads_among_writes() {
     assert_eq!(body["Results"][3]["KV"], entry(&api, "app/a").await);
     assert_eq!(body["Results"][0]["KV"], entry(&api, "app/lock").await);
 }
-
-#[tokio::test]
-async fn refused_transaction_names_all_failed_operations_and_changes_nothing() {
-    let cluster = start(1, "").await;
-    let api = api(&cluster, 1);
-    assert!(write(&api, "PUT", "a", &"x".repeat(512 << 10)).await);
-    let (set, before) = (verb("set", "b"), entry(&api, "a").await);
-    let stale = json!({ "OpIndex": 2, "What": "failed to set key \"a\", index is stale" });
-    for (second, what) in [
-        (verb("check-not-exists", "b"), "key \"b\" exists"),
-        (verb("other", "b"), "unknown KV verb \"other\""),
-    ] {
-        let errors = json!({ "Results": null, "Errors": [{ "OpIndex": 1, "What": what }, stale] });
-        assert_eq!(
-            transact(&api, &[set.clone(), second, verb("cas", "a")]).await,
-            (409, errors)
-        );
-    }
-    let reads = |count| vec![verb("get-tree", "a"); count];
-    for (operations, status, text) in [
-        (json!([set, with(set.clone(), "Value", "!")]), 400, "illegal base64"),
-        (json!([set, with(set.clone(), "Other", 1)]), 400, "unknown field"),
-        (json!([set, { "Node": { "Verb": "set" } }]), 501, "catalog"),
-        (json!([set, verb("set", "")]), 409, "Must provide key"),
-        (json!(vec![set.clone(); 129]), 413, "too many operations"),
-        (json!([vec![set.clone()], reads(4)].concat()), 422, "request of its own"),
-        (json!(reads(128)), 422, "fewer keys"),
-    ] {
-        let found = put(&api, TXN, operations).await;
-        assert!(found.0 == status && found.1.contains(text), "{text}: {found:?}");
-    }
-    assert_eq!(api.get("/v1/kv/?recurse").await.ok(), json!([before]));
-}

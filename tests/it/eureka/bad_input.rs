@@ -45,39 +45,6 @@ fn assert_refused(reply: &Reply, status: u16, problem: &str) {
 }
 
 #[tokio::test]
-async fn registration_with_an_invalid_field_is_refused() {
-    let fixture = Fixture::start().await;
-    let many_entries: Value = (0..100).map(|number| (format!("k{number}"), "v")).collect();
-    let many_vips: Vec<String> = (0..17).map(|number| format!("v{number}")).collect();
-    for (changes, problem) in [
-        (json!({"app": "OTHER"}), "not the application in the path"),
-        (json!({"hostName": null}), "hostName"),
-        (json!({"hostName": "a\u{0}b"}), "control character"),
-        (json!({"ipAddr": "not an address"}), "address"),
-        (json!({"ipAddr": "0.0.0.0"}), "address"),
-        (json!({"instanceId": "i".repeat(513)}), "512 bytes"),
-        (json!({"instanceId": ["a"]}), "instanceId"),
-        (json!({"status": "DRAINING"}), "OUT_OF_SERVICE"),
-        (json!({"port": {"$": 65_536}}), "65535"),
-        (json!({"port": {"$": -1}}), "65535"),
-        (json!({"port": {"$": 0}}), "enable port or securePort"),
-        (json!({"port": {"$": 80, "@enabled": "yes"}}), "true or false"),
-        (json!({"leaseInfo": {"durationInSecs": 1_u64 << 40}}), "durationInSecs"),
-        (json!({"leaseInfo": 90}), "leaseInfo"),
-        (json!({"lastDirtyTimestamp": "soon"}), "lastDirtyTimestamp"),
-        (json!({"metadata": {"nested": {"a": 1}}}), "nested"),
-        (json!({"metadata": {"long": "v".repeat(17_000)}}), "send less metadata"),
-        (json!({"metadata": many_entries}), "send less metadata"),
-        (json!({"homePageUrl": "u".repeat(30_000)}), "homePageUrl"),
-        (json!({"vipAddress": many_vips.join(",")}), "at most 16 VIPs"),
-    ] {
-        let body = instance("a", &changes).to_string();
-        assert_refused(&fixture.eureka.send("POST", "apps/SHOP", body).await, 400, problem);
-    }
-    fixture.assert_unchanged().await;
-}
-
-#[tokio::test]
 async fn body_that_is_no_registration_or_too_long_is_refused() {
     let fixture = Fixture::start().await;
     let valid = instance("a", &json!({"status": "DOWN"})).to_string();

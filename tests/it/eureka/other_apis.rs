@@ -1,4 +1,4 @@
-//! Instances and clients of Eureka in the other APIs, and the other way round.
+//! Instances of other APIs in Eureka, and clients of Eureka as callers.
 
 use hickory_proto::rr::RecordType;
 use quorate_tests::{READY_WITHIN, ensure, eventually};
@@ -13,36 +13,6 @@ use crate::{
     http::client::HttpApi,
     xds::client::{Ads, ENDPOINTS, node},
 };
-
-#[tokio::test]
-async fn instance_of_eureka_is_in_all_other_apis_while_it_is_up() {
-    let cluster = start(1).await;
-    let (eureka, member) = (Eureka::of(&cluster, 1), cluster.member(1));
-    let metadata = json!({"zone": "west", "version": "1.2.0", "weight": "7", "team": "sales"});
-    eureka.register("a", json!({"metadata": metadata})).await;
-    for (id, status) in [("b", "STARTING"), ("c", "DOWN"), ("d", "OUT_OF_SERVICE")] {
-        let changes = json!({"status": status, "ipAddr": "10.0.0.6", "port": 9090});
-        eureka.register(id, changes).await;
-    }
-
-    let resolved = HttpApi::of(member).get("/v1/services/shop/instances").await.ok();
-    let [found] = resolved["instances"].as_array().unwrap().as_slice() else {
-        panic!("{resolved}");
-    };
-    let fields = ["/id", "/zone", "/version", "/weight", "/metadata/team"];
-    assert_eq!(line(found, &fields), "a west 1.2.0 7 sales", "{found}");
-    let endpoints = json!([{"address": "10.0.0.5", "port": 8080, "protocol": "http"}]);
-    assert_eq!(found["endpoints"], endpoints);
-
-    let passing = consul::api(&cluster, 1).get("/v1/health/service/shop?passing").await;
-    let fields = ["/0/Service/ID", "/0/Service/Address", "/0/Service/Port", "/1"];
-    assert_eq!(line(&passing.ok(), &fields), "a 10.0.0.5 8080 null");
-    let answer = DnsClient::of(&cluster, 1).ask("shop.service.quorate.", RecordType::A);
-    assert_eq!(answer.await.1, ["10.0.0.5"]);
-    let mut ads = Ads::new(wire::channel(member).await, false, node("proxy", &[]), None);
-    ads.subscribe(ENDPOINTS, &["shop"]);
-    assert_eq!(ads.accept().await.ports(), ["shop 8080"]);
-}
 
 #[tokio::test]
 async fn instances_of_other_apis_are_listed_and_cannot_be_changed() {

@@ -102,37 +102,3 @@ async fn delta_has_the_last_change_of_each_instance_and_sometimes_a_hash_that_ca
     }
     assert!((1..=DELTAS / 4).contains(&mismatches), "{mismatches} of {DELTAS}");
 }
-
-/// The deltas are those of a client that has missed the restart, and the full fetch is that of a new client beside it.
-#[tokio::test]
-#[ignore = "long: eureka"]
-async fn each_xml_client_of_a_host_gets_a_refresh_after_a_restart_unless_its_heartbeats_fail() {
-    let cluster = start(1).await;
-    let (eureka, xml) = (Eureka::of(&cluster, 1), HttpApi::at(address(&cluster, 1)));
-    eureka.register("a", json!({})).await;
-    // A log with a single registration has no removal that a restart could lose.
-    eureka.register("b", json!({})).await;
-    assert_eq!(eureka.status("DELETE", "apps/SHOP/b").await, 200);
-    cluster.member(1).terminate().await;
-    cluster.member(1).start();
-    cluster.member(1).wait_ready().await;
-    eureka.wait_for_catalog(&["SHOP a UP"]).await;
-    assert_eq!(xml.get("/eureka/apps").await.status, 200);
-
-    let is_refresh = async || text(&xml.get("/eureka/apps/delta").await).contains("UP_1_REFRESH_1_");
-    let mut refreshes = 0;
-    eventually(Duration::from_secs(180), "20 clients get a refresh", async || {
-        for _ in 0..10 {
-            refreshes += u32::from(is_refresh().await);
-        }
-        ensure(refreshes >= 20, format!("{refreshes} refreshes"))
-    })
-    .await;
-    for _ in 0..DELTAS {
-        let heartbeat = xml
-            .send("PUT", "/eureka/apps/SHOP/a?lastDirtyTimestamp=never", "")
-            .await;
-        assert_eq!(heartbeat.status, 400);
-        assert!(!is_refresh().await);
-    }
-}

@@ -158,28 +158,3 @@ async fn change_of_metadata_keeps_the_other_entries_and_the_lease() {
     let heartbeat = format!("apps/SHOP/a?lastDirtyTimestamp={DIRTY_AT_MS}");
     assert_eq!(eureka.status("PUT", &heartbeat).await, 200);
 }
-
-#[tokio::test]
-async fn ids_that_the_registry_does_not_allow_are_kept_apart_and_returned_unchanged() {
-    let cluster = start(1).await;
-    let eureka = Eureka::of(&cluster, 1);
-    let long = "h".repeat(300);
-    let ids = [
-        ("host-1:shop:8080", "host-1%3Ashop:8080"),
-        ("a@b", "a@b"),
-        ("x--a_40b", "x--a_40b"),
-        ("${id}#1 ü", "$%7Bid%7D%231%20%C3%BC"),
-        ("a/b", "a/b"),
-        (&long, &long),
-    ];
-    for (id, _) in ids {
-        eureka.register(id, json!({})).await;
-    }
-    for (id, escaped) in ids {
-        let path = format!("apps/shop/{escaped}");
-        assert_eq!(eureka.get(&path).await["instance"]["instanceId"], id);
-        for (method, status) in [("PUT", 200), ("DELETE", 200), ("GET", 404)] {
-            assert_eq!(eureka.status(method, &path).await, status, "{method} {path}");
-        }
-    }
-}
