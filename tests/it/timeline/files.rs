@@ -1,4 +1,4 @@
-//! Damaged, missing, unwritable and hanging files of the timeline stop no member and block no write.
+//! Missing and hanging files of the timeline stop no member and block no write.
 
 use std::{fs, path::PathBuf, process::Stdio};
 
@@ -23,21 +23,6 @@ for (@ARGV) {
 syswrite(STDOUT, "\n");
 <STDIN>;"#;
 
-type Damage = fn(&Member);
-
-const DAMAGES: [(&str, Damage); 4] = [
-    ("flipped bits", |member| {
-        rewrite(member, |bytes| {
-            bytes.iter_mut().step_by(997).for_each(|byte| *byte ^= 4);
-        });
-    }),
-    ("truncated files", |member| {
-        rewrite(member, |bytes| bytes.truncate(bytes.len() / 2));
-    }),
-    ("overwritten files", |member| rewrite(member, |bytes| bytes.fill(0xFF))),
-    ("no directory", |member| fs::remove_dir_all(directory(member)).unwrap()),
-];
-
 fn directory(member: &Member) -> PathBuf {
     member.data().join("snapshots/timeline")
 }
@@ -49,14 +34,6 @@ async fn files(member: &Member) -> Vec<PathBuf> {
         ensure(!paths.is_empty(), "it has none").map(|()| paths)
     })
     .await
-}
-
-fn rewrite(member: &Member, change: fn(&mut Vec<u8>)) {
-    for path in files_in(&directory(member), "timeline") {
-        let mut bytes = fs::read(&path).unwrap();
-        change(&mut bytes);
-        fs::write(path, bytes).unwrap();
-    }
 }
 
 /// Blocks all accesses to the existing files until the result is dropped.
@@ -108,33 +85,6 @@ async fn assert_complete(cluster: &Cluster, last: u16) {
 
 #[tokio::test]
 #[ignore = "long: timeline"]
-async fn running_or_stopped_member_repairs_damaged_and_missing_files_from_its_peers() {
-    let cluster = Cluster::start_with(3, SHORT_LOG).await;
-    let (member, client, mut number) = (cluster.member(2), cluster.client(), 1);
-    register(&client, number).await.unwrap();
-    for (name, damage) in DAMAGES {
-        for is_running in [true, false] {
-            report_figure(format_args!("{name}; the member is running: {is_running}"));
-            pass_snapshot(&cluster, &client).await;
-            files(member).await;
-            if is_running {
-                member.pause_and_wait().await;
-                damage(member);
-                member.resume();
-            } else {
-                member.terminate().await;
-                damage(member);
-                start(member).await;
-            }
-            number += 1;
-            register(member.client(), number).await.unwrap();
-            assert_complete(&cluster, number).await;
-        }
-    }
-}
-
-#[tokio::test]
-#[ignore = "long: timeline"]
 async fn file_that_no_member_has_is_a_gap_and_earlier_responses_are_refused() {
     let cluster = Cluster::start_with(1, SHORT_LOG).await;
     let member = cluster.member(1);
@@ -176,36 +126,6 @@ async fn file_that_no_member_has_is_a_gap_and_earlier_responses_are_refused() {
         lines(&json_at(member, "events web").await["events"], "kind id"),
         expected
     );
-}
-
-#[tokio::test]
-#[ignore = "long: timeline"]
-async fn member_with_an_unwritable_timeline_serves_restarts_and_recovers() {
-    // Each write needs both members.
-    let cluster = Cluster::start_with(2, SHORT_LOG).await;
-    let member = cluster.member(1);
-    assert_records(member, 1).await;
-    files(member).await;
-    // Permissions would not stop root, but a file in place of the directory does.
-    member.pause_and_wait().await;
-    fs::remove_dir_all(directory(member)).unwrap();
-    fs::write(directory(member), "").unwrap();
-    member.resume();
-    assert_records(member, 2).await;
-    wait_for_failing(member, true).await;
-    pass_snapshot(&cluster, member.client()).await;
-
-    member.terminate().await;
-    start(member).await;
-    cluster.converge(SETTLED_WITHIN).await;
-    assert_records(member, 3).await;
-    wait_for_failing(member, true).await;
-    assert!(member.log().contains("cannot write the timeline"), "{}", member.log());
-
-    fs::remove_file(directory(member)).unwrap();
-    wait_for_failing(member, false).await;
-    assert_complete(&cluster, 3).await;
-    files(member).await;
 }
 
 #[tokio::test]

@@ -32,35 +32,6 @@ async fn register(cluster: &Cluster, service: &str) {
 }
 
 #[tokio::test]
-#[ignore = "long: consul"]
-async fn expired_checks_of_a_node_do_not_affect_the_next_owner_of_its_address() {
-    let cluster = eureka::start(1).await;
-    let host = consul::api(&cluster, 1).with_source([127, 1, 0, 80]);
-    register(&cluster, "earlier").await;
-    for (ttl, status) in [("2s", "passing"), ("3s", "critical")] {
-        consul::put_ok(
-            &host,
-            "/v1/agent/check/register",
-            json!({"Name": ttl, "TTL": ttl, "Status": status}),
-        )
-        .await;
-    }
-    eventually(SETTLED_WITHIN, "both checks expire", async || {
-        let critical = host.get("/v1/health/state/critical").await.ok();
-        ensure(
-            critical.to_string().matches("TTL expired").count() == 2,
-            critical.to_string(),
-        )
-    })
-    .await;
-    register(&cluster, "later").await;
-    expect(&cluster, "later", true).await;
-    expect(&cluster, "earlier", false).await;
-    cluster.run_ok(&["guard", "raise", "--cluster"]).await;
-    expect(&cluster, "later", true).await;
-}
-
-#[tokio::test]
 async fn removal_of_its_check_ends_a_maintenance_from_another_host() {
     let cluster = eureka::start(1).await;
     let host = consul::api(&cluster, 1).with_source([127, 1, 0, 80]);

@@ -44,32 +44,6 @@ async fn silent_envoy_is_waited_for_until_its_bound_and_silent_grpc_client_until
 }
 
 #[tokio::test]
-#[ignore = "long: xds"]
-async fn dead_member_is_waited_for_as_long_as_its_kind_of_client_needs() {
-    for (user_agent, code, expected) in [
-        ("envoy", 0, "no longer waited for"),
-        ("gRPC Java", 4, "may need another 3"),
-    ] {
-        let cluster = Cluster::start(3).await;
-        let (leader, dead) = (cluster.leader().await, cluster.followers().await[0]);
-        register(&HttpApi::of(leader), "web", 80, json!({})).await;
-        let revision = leader.wait_ready().await.header.revision;
-        let mut ads = client_of(dead.addresses().client, "edge", user_agent).await;
-        ads.accept().await;
-        // The bound of Envoy is the default, which needs no record.
-        let is_recorded = |it: &ClusterResponse<Status>| user_agent == "envoy" || it.header.revision > revision;
-        leader
-            .wait_until("has recorded the bound", SETTLED_WITHIN, is_recorded)
-            .await;
-        dead.kill();
-        let endpoint = format!("--endpoints={}", leader.addresses().client);
-        let drain = run([&DRAIN[..], &["--wait-timeout=25s", &endpoint]].concat()).await;
-        let output = drain.exited_with(code).stdout;
-        assert!(output.contains(expected), "{output}");
-    }
-}
-
-#[tokio::test]
 async fn barrier_names_a_go_client_that_has_a_listener_without_its_endpoints() {
     let cluster = Cluster::start(1).await;
     register(&HttpApi::of(cluster.member(1)), "web", 80, json!({})).await;

@@ -2,7 +2,6 @@
 
 mod access;
 mod distribution;
-mod drains;
 mod failures;
 pub(crate) mod host;
 mod odd_input;

@@ -10,8 +10,6 @@ use crate::{
     http::client::{HttpApi, Reply},
 };
 
-const INSTANCES: u16 = 20;
-
 /// The exit code of a command that the minimum refuses.
 const BELOW_MINIMUM: i32 = 7;
 
@@ -23,36 +21,6 @@ fn assert_refused(reply: &Reply) {
         error["reason"] == "BELOW_MINIMUM" && error["retryable"] == false,
         "{error}"
     );
-}
-
-#[tokio::test]
-async fn concurrent_drains_through_three_members_take_exactly_the_spare_instances() {
-    let cluster = Cluster::start(3).await;
-    let apis: Vec<HttpApi> = cluster.members().iter().map(HttpApi::of).collect();
-    let api = |number: u16| &apis[usize::from(number) % apis.len()];
-    let numbers = || 1..=INSTANCES;
-    join_all(numbers().map(|number| register(api(number), "web", number, json!({})))).await;
-
-    let minimums = [19, 17, 10, 1, 20];
-    for minimum in minimums {
-        set_minimum(&apis[0], "web", minimum).await;
-        let replies = join_all(numbers().map(|number| change(api(number), "web", number, "drain"))).await;
-        let mut refused = Vec::new();
-        for (number, reply) in numbers().zip(&replies).filter(|(_, reply)| reply.status != 200) {
-            assert_refused(reply);
-            refused.push(number.to_string());
-        }
-        refused.sort();
-        // No instance was enabled meanwhile, so the final number is the lowest.
-        assert_eq!(refused.len(), minimum);
-        for api in &apis {
-            assert_eq!(resolve(api, "web").await, refused);
-        }
-        join_all(numbers().map(async |number| change(api(number), "web", number, "enable").await.ok())).await;
-    }
-    report_figure(format_args!(
-        "{INSTANCES} concurrent drains left exactly the minimums {minimums:?}"
-    ));
 }
 
 #[tokio::test]

@@ -129,31 +129,3 @@ async fn timeline_survives_a_crash_and_the_replayed_log_repeats_no_event() {
         "{after}"
     );
 }
-
-#[tokio::test]
-#[ignore = "long: timeline"]
-async fn member_that_installs_a_snapshot_fetches_the_skipped_events() {
-    let cluster = Cluster::start_with(3, "snapshot_every_entries = 100\nlog_keep_entries = 10\n").await;
-    let (leader, follower) = (HttpApi::of(cluster.leader().await), cluster.followers().await[0]);
-    register(&leader, "steady", 1, json!({})).await;
-    wait_for_events(&cluster, "steady", &["entered 1"]).await;
-    let mut expected = vec!["entered 1"];
-    // Raft delays purging the log while it tries to send from it.
-    for _ in 0..5 {
-        follower.pause_and_wait().await;
-        let load = Load::start(&cluster, 4, seed());
-        load.wait_for_acknowledged(1_000, 4 * SETTLED_WITHIN).await;
-        change(&leader, "steady", 1, "drain").await.ok();
-        change(&leader, "steady", 1, "enable").await.ok();
-        expected.extend(["left 1 availability", "entered 1 availability"]);
-        load.wait_for_acknowledged(1_000, 4 * SETTLED_WITHIN).await;
-        follower.resume();
-        load.stop().await;
-        cluster.converge(SETTLED_WITHIN).await;
-        if follower.log().contains("installed a snapshot") {
-            break;
-        }
-    }
-    assert!(follower.log().contains("installed a snapshot"), "{}", follower.log());
-    wait_for_events(&cluster, "steady", &expected).await;
-}

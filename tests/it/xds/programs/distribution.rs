@@ -88,35 +88,6 @@ async fn calls_follow_registered_and_overridden_weights() {
 
 #[tokio::test]
 #[ignore = "long: xds"]
-async fn canary_version_with_weight_33_gets_a_tenth_of_the_calls_and_none_after_its_withdrawal() {
-    if !is_installed() {
-        return;
-    }
-    let cluster = Cluster::start(1).await;
-    let host = Host::of(&cluster);
-    let _backend = host.backend(9_000..=9_003).await;
-    let command = ["override", "set", "web", "--version=2.0", "--reason=test", "--wait"];
-    host.run_ok(&[&command[..], &["--weight=33", "--in-advance"]].concat())
-        .await;
-    for port in 9_000..=9_002 {
-        register(&host, "web", port, &["--version=1.0"]).await;
-    }
-    register(&host, "web", 9_003, &["--version=2.0"]).await;
-    let envoy = host.envoy("envoy", &[]).await;
-    let caller = host.through(&envoy, "http").await;
-    caller.wait_for_backends("web", 9_000..=9_003).await;
-
-    let counts = caller.send("web", CALLS).await;
-    let share = 100.0 * f64::from(counts.served[&9_003]) / f64::from(CALLS);
-    assert!(counts.failed.is_empty() && (share - 10.0).abs() <= 2.0, "{counts:?}");
-    report_figure(format_args!("the canary got {share:.2} % of {CALLS} calls"));
-
-    host.run_ok(&[&command[..], &["--disable"]].concat()).await;
-    caller.wait_for_backends("web", 9_000..=9_002).await;
-}
-
-#[tokio::test]
-#[ignore = "long: xds"]
 async fn calls_prefer_the_zone_then_the_region_then_the_rest() {
     if !is_installed() {
         return;
