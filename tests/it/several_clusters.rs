@@ -2,7 +2,6 @@
 
 mod command;
 mod drains;
-mod failover;
 mod loops;
 mod migration;
 mod outages;

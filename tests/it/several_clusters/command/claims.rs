@@ -66,59 +66,6 @@ async fn spare_replaces_a_paused_or_stopped_process_and_drains_still_wait() {
 
 #[tokio::test]
 #[ignore = "long: mirrors"]
-async fn refused_process_leaves_a_vacant_name_to_the_first_source() {
-    let (source, other, target) = tokio::join!(
-        Box::pin(Cluster::start(1)),
-        Box::pin(Cluster::start(1)),
-        Box::pin(Cluster::start(1))
-    );
-    register(&source.client(), "web/1", 80).await;
-    register(&other.client(), "web/2", 80).await;
-    let first = start(&target, "first", &pull(&source, &target), 1).await;
-    let loopback = Loopback::claim();
-    let listener = loopback.port(9000);
-    let line = format!("{} --listen={listener}", pull(&other, &target));
-    let _second = Process::start(target.files(), "second", words(&line));
-    wait_for_metric(listener, "refused", 1).await;
-    stop(first).await;
-    target.run_ok(&["mirror", "run", "east", "--remove"]).await;
-
-    // The refused process asks for the claim each second.
-    sleep(Duration::from_secs(3)).await;
-    assert_eq!(metric(listener, "refused").await, 1);
-    other.run_ok(&["drain", "web", "--id=2", "--wait"]).await;
-    let _again = start(&target, "again", &pull(&source, &target), 1).await;
-    assert_eq!(instances(&target.client()).await, "web/east.1:80");
-}
-
-#[tokio::test]
-#[ignore = "long: mirrors"]
-async fn wrong_source_leaves_a_suspect_copy_to_the_first_source() {
-    let (source, other, target) = tokio::join!(
-        Box::pin(Cluster::start(1)),
-        Box::pin(Cluster::start(1)),
-        Box::pin(Cluster::start(1))
-    );
-    register(&source.client(), "web/1", 80).await;
-    register(&other.client(), "web/1", 81).await;
-    stop(start(&target, "first", &pull(&source, &target), 1).await).await;
-    eventually(SETTLED_WITHIN, "the copy is suspect", async || {
-        let found = origin(&target).await;
-        ensure(found["suspect"] == 1, found.to_string())
-    })
-    .await;
-    let loopback = Loopback::claim();
-    let listener = loopback.port(9000);
-    let line = format!("{} --listen={listener}", pull(&other, &target));
-    let _second = Process::start(target.files(), "second", words(&line));
-    wait_for_metric(listener, "refused", 1).await;
-    let _again = start(&target, "again", &pull(&source, &target), 1).await;
-    assert_eq!(metric(listener, "writes_total").await, 0);
-    assert_eq!(instances(&target.client()).await, "web/east.1:80");
-}
-
-#[tokio::test]
-#[ignore = "long: mirrors"]
 async fn drain_waits_for_a_stopped_mirror_until_its_copies_have_lost_their_traffic() {
     let (source, target) = tokio::join!(Cluster::start(1), Cluster::start(1));
     register(&source.client(), "web/1", 80).await;

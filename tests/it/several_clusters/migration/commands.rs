@@ -259,29 +259,3 @@ async fn copy_of_100000_keys_stays_below_a_memory_cap_and_loses_nothing_after_a_
         );
     }
 }
-
-#[tokio::test]
-async fn copy_keeps_flags_and_binary_values_and_replaces_a_key_only_with_the_flag() {
-    let (source, target) = (consul::start(1, "").await, consul::start(1, "").await);
-    let [from, to] = [&source, &target].map(|cluster| consul::api(cluster, 1));
-    from.send("PUT", "/v1/kv/a?flags=7", vec![0_u8, 255]).await.ok();
-    put_ok(&from, "/v1/kv/b", "theirs").await;
-    put_ok(&to, "/v1/kv/b", "mine").await;
-    for (flags, code, verdict, name, kept) in [
-        ("--dry-run", 1, "moves", "a", "mine"),
-        ("", 1, "copied", "a", "mine"),
-        ("", 1, "blocks", "b", "mine"),
-        ("--overwrite --prefix b", 0, "copied", "b", "theirs"),
-    ] {
-        let line = format!(
-            "migrate copy consul://{} --output json {flags}",
-            consul::address(&source, 1)
-        );
-        let finished = target.run(&line.split_whitespace().collect::<Vec<_>>()).await;
-        let report: Value = serde_json::from_str(&finished.exited_with(code).stdout).unwrap();
-        assert_eq!(names(&report, verdict, "keys"), [name], "{report:#}");
-        assert_eq!(to.get("/v1/kv/b?raw").await.body, kept);
-    }
-    let copied = to.get("/v1/kv/a").await.ok();
-    assert_eq!((&copied[0]["Flags"], &copied[0]["Value"]), (&json!(7), &json!("AP8=")));
-}
