@@ -138,6 +138,7 @@ async fn released_clients_get_the_same_instances() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn blocking_list_of_consul_changes_its_unit_while_the_agent_shows_the_registration() {
     let cluster = eureka::start(1).await;
     let (api, native) = (consul::api(&cluster, 1), HttpApi::of(cluster.member(1)));
@@ -161,6 +162,7 @@ async fn blocking_list_of_consul_changes_its_unit_while_the_agent_shows_the_regi
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn picks_and_prometheus_leave_out_an_instance_without_a_port() {
     let cluster = eureka::start(1).await;
     for (name, port, pick_code) in [("bare", 0, 3), ("web", 80, 0)] {

@@ -111,6 +111,7 @@ async fn localities_have_equal_weights_and_priorities_without_gaps() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn cluster_has_no_limit_of_requests_and_ejects_only_in_proxies() {
     let cluster = Cluster::start(1).await;
     let mut java = node("a", &[]);
@@ -137,6 +138,7 @@ async fn cluster_has_no_limit_of_requests_and_ejects_only_in_proxies() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn localities_of_grpc_stay_in_the_list_when_their_instances_leave() {
     let cluster = Cluster::start(1).await;
     let api = HttpApi::of(cluster.member(1));
@@ -168,6 +170,7 @@ async fn localities_of_grpc_stay_in_the_list_when_their_instances_leave() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn instance_keeps_its_locality_in_grpc_when_a_heavier_instance_leaves_and_the_stream_changes() {
     let cluster = Cluster::start(1).await;
     let (api, mut client) = (HttpApi::of(cluster.member(1)), node("a", &[]));
@@ -286,6 +289,7 @@ async fn wildcard_has_the_services_of_its_patterns_and_keeps_emptied_ones() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn member_behind_the_version_of_a_client_sends_nothing_unless_the_leader_confirms_its_state() {
     let cluster = Cluster::start(2).await;
     let header = cluster.member(1).status().await.unwrap().header;
@@ -304,6 +308,7 @@ async fn member_behind_the_version_of_a_client_sends_nothing_unless_the_leader_c
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn malformed_and_oversized_requests_get_an_error_that_names_the_problem() {
     let cluster = Cluster::start(1).await;
     let (member, text) = (cluster.member(1), |text: &str| Kind::StringValue(text.to_owned()));

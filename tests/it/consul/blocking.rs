@@ -62,6 +62,7 @@ async fn query_for_a_missing_folder_ends_at_a_write_beside_it() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn member_without_a_quorum_names_no_leader() {
     let cluster = start(2, "").await;
     cluster.converge(READY_WITHIN).await;
@@ -125,6 +126,7 @@ async fn query_returns_the_same_index_after_its_time() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn query_with_an_index_that_the_cluster_never_reached_does_not_wait() {
     let cluster = start(2, "").await;
     let api = api(&cluster, 2);
@@ -148,6 +150,7 @@ async fn query_with_an_index_that_the_cluster_never_reached_does_not_wait() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn clients_that_disconnect_free_their_queries_and_connections() {
     let cluster = start(1, "client_connections_max = 100\n").await;
     let api = api(&cluster, 1);

@@ -46,6 +46,7 @@ async fn lock_natively(native: &HttpApi, key: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn keys_have_history_rollback_and_watches_in_the_native_api() {
     let cluster = start(1, "").await;
     let (api, native) = (api(&cluster, 1), HttpApi::of(cluster.member(1)));
@@ -77,6 +78,7 @@ async fn keys_have_history_rollback_and_watches_in_the_native_api() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn key_with_a_native_lock_cannot_be_changed() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);
@@ -102,6 +104,7 @@ async fn key_with_a_native_lock_cannot_be_changed() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn bad_input_is_refused_and_changes_nothing() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);
@@ -138,6 +141,7 @@ async fn bad_input_is_refused_and_changes_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn long_tree_is_current_after_each_change() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);

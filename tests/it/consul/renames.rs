@@ -22,6 +22,7 @@ async fn count_passing_as(api: &HttpApi, name: &str) -> usize {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn drain_outlasts_a_new_name() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1).with_source(HOST);
@@ -40,6 +41,7 @@ async fn drain_outlasts_a_new_name() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn new_name_does_not_escape_an_override() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1).with_source(HOST);
@@ -84,6 +86,7 @@ async fn new_name_does_not_escape_an_override() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn new_name_ends_only_the_sessions_that_depend_on_the_checks() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);

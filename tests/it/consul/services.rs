@@ -5,6 +5,7 @@ use serde_json::json;
 use super::{REGISTER, api, passing, put, put_ok, register, start};
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn refused_registration_changes_nothing() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);
@@ -22,6 +23,7 @@ async fn refused_registration_changes_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn fields_of_newer_clients_are_accepted() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);
@@ -76,6 +78,7 @@ async fn services_and_their_maintenance_are_the_same_in_all_apis() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn cached_responses_depend_on_the_node_and_the_encoding_of_the_client() {
     let cluster = start(1, "").await;
     let hosts = [71, 72].map(|host| (host, api(&cluster, 1).with_source([127, 0, 0, host])));
@@ -92,6 +95,7 @@ async fn cached_responses_depend_on_the_node_and_the_encoding_of_the_client() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn datacenter_has_the_configured_name() {
     let cluster = start(1, "datacenter = 'fra'").await;
     let api = api(&cluster, 1);

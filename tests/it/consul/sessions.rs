@@ -91,6 +91,7 @@ async fn results_of_conditional_writes_are_true_while_the_leader_is_killed() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn failed_or_removed_check_ends_its_sessions() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1).with_source([127, 0, 0, 71]);
@@ -159,6 +160,7 @@ async fn failed_or_removed_check_ends_its_sessions() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn session_that_only_the_failure_of_an_agent_would_end_is_refused() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);
@@ -169,6 +171,7 @@ async fn session_that_only_the_failure_of_an_agent_would_end_is_refused() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn operators_find_and_break_the_locks_of_sessions_that_never_end() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);

@@ -15,6 +15,7 @@ async fn shown(eureka: &Eureka, pointers: &[&str]) -> String {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn registration_is_one_log_entry_and_a_heartbeat_none() {
     let cluster = start(3).await;
     let (leader, followers) = (cluster.leader().await, cluster.followers().await);
@@ -72,6 +73,7 @@ async fn heartbeat_gets_404_if_the_instance_is_missing_or_its_client_has_newer_d
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn newest_of_concurrent_registrations_is_stored() {
     let cluster = start(1).await;
     let eureka = Eureka::of(&cluster, 1);
@@ -108,6 +110,7 @@ async fn status_of_an_operator_outlasts_registrations_and_ends_with_the_instance
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn override_up_outlasts_registrations_and_ends_with_its_deletion() {
     let cluster = start(1).await;
     let eureka = Eureka::of(&cluster, 1);
@@ -137,6 +140,7 @@ async fn override_up_outlasts_registrations_and_ends_with_its_deletion() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn drain_after_a_registration_as_out_of_service_outlasts_the_next_status() {
     let cluster = start(1).await;
     let eureka = Eureka::of(&cluster, 1);

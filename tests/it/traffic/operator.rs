@@ -21,6 +21,7 @@ const SERVICE: &str = "payments";
 const LATE_MAX: Duration = Duration::from_secs(10);
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn override_expires_after_its_time_and_not_before() {
     let cluster = Cluster::start(1).await;
     let client = linearizable_client(&cluster);

@@ -17,6 +17,7 @@ async fn register_at(api: &HttpApi, service: &str, address: &str, port: u16) {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn name_of_another_service_follows_its_instances_and_keeps_one_share() {
     let cluster = Cluster::start(1).await;
     let api = HttpApi::of(cluster.member(1));

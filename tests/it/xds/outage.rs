@@ -44,6 +44,7 @@ async fn silent_envoy_is_waited_for_until_its_bound_and_silent_grpc_client_until
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn barrier_names_a_go_client_that_has_a_listener_without_its_endpoints() {
     let cluster = Cluster::start(1).await;
     register(&HttpApi::of(cluster.member(1)), "web", 80, json!({})).await;

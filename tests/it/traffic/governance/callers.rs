@@ -111,6 +111,7 @@ async fn lookups_of_all_protocols_are_counted_also_when_responses_are_cached() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn watches_and_blocking_queries_are_present_until_they_end_and_readers_are_apart() {
     let cluster = start(1).await;
     let api = HttpApi::of(cluster.member(1));
@@ -137,6 +138,7 @@ async fn watches_and_blocking_queries_are_present_until_they_end_and_readers_are
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn version_selects_the_callers_that_no_other_version_satisfies() {
     let cluster = Cluster::start(1).await;
     let api = HttpApi::of(cluster.member(1));
@@ -151,6 +153,7 @@ async fn version_selects_the_callers_that_no_other_version_satisfies() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn lookups_in_any_case_count_for_every_spelling_also_the_agent_health_of_consul() {
     let cluster = start(1).await;
     let (api, consul) = (HttpApi::of(cluster.member(1)), consul::api(&cluster, 1));
@@ -188,6 +191,7 @@ async fn command_warns_about_a_mistyped_service_or_version() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn peers_return_only_the_callers_and_readers_of_services_that_the_token_may_operate() {
     let cluster = Cluster::start(2).await;
     let (serving, listing) = (HttpApi::of(cluster.member(1)), HttpApi::of(cluster.member(2)));

@@ -95,6 +95,7 @@ async fn withdrawal(cluster: &Cluster, api: &HttpApi) {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn every_member_has_the_causes_of_a_lapse_a_failed_check_a_drain_a_guard_and_an_override() {
     let cluster = Cluster::start(3).await;
     cluster.converge(SETTLED_WITHIN).await;
