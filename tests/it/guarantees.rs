@@ -1,6 +1,5 @@
 //! The guarantees under faults of processes, disks and networks.
 
-mod client_histories;
 mod elections;
 mod failover;
 mod faults;

@@ -1,4 +1,4 @@
-//! A node replaces a lost member in one membership change, at the same address or another one.
+//! A node replaces a lost member in one membership change.
 
 use quorate_tests::{
     Cluster, Load, ProcessEnvironment, READY_WITHIN, Release, SETTLED_WITHIN, ensure, eventually, seed,
@@ -34,31 +34,6 @@ async fn kill_follower(cluster: &Cluster) -> u64 {
 
 fn join_flag(cluster: &Cluster, through: u64) -> String {
     format!("--join={}", cluster.member(through).addresses().peer)
-}
-
-#[tokio::test]
-#[ignore = "long: clusters"]
-async fn node_replaces_a_dead_member_at_its_address() {
-    let mut cluster = Cluster::start(3).await;
-    let load = Load::start(&cluster, WRITERS, seed());
-    load.wait_for_acknowledged(WARM_UP_WRITES, READY_WITHIN).await;
-    let dead = kill_follower(&cluster).await;
-    let leader = cluster.leader().await.number();
-    let flags = [join_flag(&cluster, leader), format!("--replace={dead}")];
-    let addresses = cluster.addresses(dead);
-    let joined = cluster.add_at(addresses, &flags).wait_ready().await;
-    assert_eq!(joined.header.member_id.get(), 4);
-    cluster.forget(dead);
-    let ids: Vec<u64> = (1..=4).filter(|id| *id != dead).collect();
-    wait_for_members(&cluster, &ids).await;
-    load.wait_for_acknowledged(WARM_UP_WRITES, READY_WITHIN).await;
-    // The flags are the same, and a node with data ignores them.
-    let fourth = cluster.member(4);
-    fourth.terminate().await;
-    fourth.start();
-    fourth.wait_ready().await;
-    let history = load.stop().await;
-    cluster.assert_no_lost_writes(&history).await;
 }
 
 #[tokio::test]

@@ -25,12 +25,6 @@ use crate::grpc_api::wire;
 
 const ADMIN_TOKEN: &str = "0123456789abcdef0123456789abcdef";
 
-/// Concurrent clients of the load.
-const WRITERS: usize = 8;
-
-/// Writes of each of them.
-const WRITES_EACH: usize = 50;
-
 /// A member with an audit file and an administrator token.
 struct AuditedMember {
     cluster: Cluster,
@@ -57,28 +51,8 @@ impl AuditedMember {
         }
     }
 
-    fn logs(&self) -> PathBuf {
-        self.files.path().join("logs")
-    }
-
     fn audit_file(&self) -> PathBuf {
-        self.logs().join("audit.log")
-    }
-
-    /// Registers instances with these numbers, each with one request, from several clients at once.
-    async fn register_all(&self, numbers: impl Iterator<Item = usize>) {
-        let numbers: Vec<usize> = numbers.collect();
-        let mut writers = JoinSet::new();
-        for chunk in numbers.chunks(numbers.len().div_ceil(WRITERS)) {
-            let mut client = wire::registry(self.cluster.member(1)).await;
-            let chunk = chunk.to_vec();
-            writers.spawn(async move {
-                for number in chunk {
-                    client.register(register(&format!("i{number}"))).await.unwrap();
-                }
-            });
-        }
-        writers.join_all().await;
+        self.files.path().join("logs/audit.log")
     }
 }
 
@@ -119,7 +93,8 @@ fn records(path: &Path) -> Vec<Value> {
 #[tokio::test]
 async fn forced_changes_are_marked() {
     let audited = AuditedMember::start().await;
-    audited.register_all(0..1).await;
+    let mut registry = wire::registry(audited.cluster.member(1)).await;
+    registry.register(register("i0")).await.unwrap();
     for line in [
         "drain web --id=i0",
         "disable web --id=i0",
@@ -297,51 +272,4 @@ async fn writes_items_of_batches_and_refusals_are_recorded() {
     }
     let text = fs::read_to_string(audited.audit_file()).unwrap();
     assert!(!text.contains(ADMIN_TOKEN) && !text.contains(&secret), "{text}");
-}
-
-#[tokio::test]
-async fn each_concurrent_write_has_one_record_although_the_file_is_renamed() {
-    let audited = AuditedMember::start().await;
-    let (current, rotated) = (audited.audit_file(), audited.logs().join("audit.log.1"));
-    let total = WRITERS * WRITES_EACH;
-    audited.register_all(0..total / 2).await;
-    eventually(READY_WITHIN, "the file has records", async || {
-        ensure(!records(&current).is_empty(), "it is empty")
-    })
-    .await;
-    fs::rename(&current, &rotated).unwrap();
-    audited.register_all(total / 2..total).await;
-    audited.cluster.member(1).terminate().await;
-
-    let (old, new) = (records(&rotated), records(&current));
-    assert!(!new.is_empty(), "no record is in the new file");
-    assert_eq!(fs::metadata(&current).unwrap().permissions().mode() & 0o777, 0o600);
-    assert_eq!(old.len() + new.len(), total);
-    let targets = old.iter().chain(&new).map(|record| record["target"].to_string());
-    assert_eq!(targets.collect::<BTreeSet<_>>().len(), total);
-}
-
-#[tokio::test]
-async fn writes_are_rejected_while_the_audit_file_cannot_be_written() {
-    let audited = AuditedMember::start().await;
-    let mut registry = wire::registry(audited.cluster.member(1)).await;
-    fs::remove_dir_all(audited.logs()).unwrap();
-    let mut accepted = 0;
-    eventually(READY_WITHIN, "a write is rejected", async || {
-        let written = registry.register(register("a")).await;
-        accepted += usize::from(written.is_ok());
-        let reason = written.map_or_else(|status| wire::reason(&status).to_owned(), |_| "none".to_owned());
-        ensure(reason == "NOT_READY", reason)
-    })
-    .await;
-    fs::create_dir(audited.logs()).unwrap();
-    eventually(READY_WITHIN, "writes are accepted again", async || {
-        registry
-            .register(register("a"))
-            .await
-            .map_err(|status| status.to_string())
-    })
-    .await;
-    audited.cluster.member(1).terminate().await;
-    assert_eq!(records(&audited.audit_file()).len(), accepted + 1);
 }

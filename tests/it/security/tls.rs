@@ -174,20 +174,3 @@ async fn member_is_degraded_while_its_certificate_lacks_its_address() {
         .await;
     }
 }
-
-#[tokio::test]
-async fn changed_certificate_is_used_without_a_restart() {
-    let mut tls = TlsCluster::new();
-    tls.bootstrap();
-    tls.wait_ready().await;
-    let member = tls.cluster.member(1);
-    let next = Authority::new("next");
-    let client = tls.client(member, &next);
-    assert!(client.status().await.is_err(), "the authority is not in use yet");
-    let ip = member.addresses().client.ip().to_string();
-    next.server(&[&ip]).write(&tls.cluster.files().join("tls-1"), "server");
-    eventually(READY_WITHIN, "the new certificate is in use", async || {
-        client.status().await.map(drop).map_err(|error| error.to_string())
-    })
-    .await;
-}

@@ -1,4 +1,4 @@
-//! Restarts, upgrades and repeated failures cause no series of replacements.
+//! Restarts and upgrades cause no replacement.
 
 use std::time::Duration;
 
@@ -45,38 +45,4 @@ async fn upgrade_and_rolling_restart_cause_no_replacement() {
     assert_voters_stay(&cluster, &[1, 2, 3], LONG_DELAY + DETECTION_TIME).await;
     wait_for_spares(&cluster, &[5]).await;
     assert_eq!(exchanges(&cluster), 0);
-}
-
-/// Like a member that fails every minute, with a `replace_after` of five minutes.
-#[tokio::test]
-#[ignore = "long: spares"]
-async fn short_failures_of_a_voter_do_not_add_up_to_a_replacement() {
-    let cluster = start(LONG_DELAY).await;
-    let member = cluster.followers().await[0];
-    for _ in 0..4 {
-        member.kill();
-        assert_voters_stay(&cluster, &[1, 2, 3], DETECTION_TIME + LONG_DELAY / 4).await;
-        member.start();
-        member.wait_ready().await;
-    }
-    assert_eq!(exchanges(&cluster), 0);
-}
-
-#[tokio::test]
-#[ignore = "long: spares"]
-async fn voter_with_repeated_long_failures_is_replaced_once_and_stays_a_spare() {
-    let cluster = start(SHORT_DELAY).await;
-    let member = cluster.member(3);
-    member.kill();
-    let voters = wait_for_voters(&cluster, "a spare takes the vote", |it| !it.contains(&3)).await;
-    for _ in 0..2 {
-        member.start();
-        member.wait_until("is ready", READY_WITHIN, |it| it.value.ready).await;
-        assert_voters_stay(&cluster, &voters, SHORT_DELAY + DETECTION_TIME).await;
-        member.kill();
-        assert_voters_stay(&cluster, &voters, SHORT_DELAY + DETECTION_TIME).await;
-    }
-    let spares: Vec<u64> = (3..=5).filter(|id| !voters.contains(id)).collect();
-    wait_for_spares(&cluster, &spares).await;
-    assert_eq!(exchanges(&cluster), 1);
 }

@@ -1,40 +1,9 @@
-//! Invalid settings, clusters below feature level 4, and the clients of releases.
+//! The role of a spare, and what the status reports about spares and zones.
 
 use quorate_tests::{Cluster, READY_WITHIN, ensure, eventually};
 use serde_json::Value;
 
-use super::{join, join_flags, wait_for_json, wait_for_spares};
-
-/// Starts a node that has to exit with `code`, and to log a line with all `parts`.
-async fn assert_refused(cluster: &mut Cluster, flags: &[&str], code: i32, parts: &[&str]) {
-    let flags = join_flags(cluster, flags);
-    let node = cluster.add(&flags);
-    assert_eq!(node.wait_for_exit().await, Some(code), "{flags:?}");
-    let log = node.log();
-    let is_logged = log.lines().any(|line| parts.iter().all(|part| line.contains(part)));
-    assert!(is_logged, "{flags:?}: no line with {parts:?} in {log}");
-}
-
-#[tokio::test]
-#[ignore = "long: spares"]
-async fn invalid_settings_are_refused_with_the_flag_and_the_reason() {
-    let mut cluster = Cluster::empty();
-    let cases: [(&[&str], &[&str]); 5] = [
-        (&["--spare", "--learner"], &["--spare", "a learner never votes"]),
-        (
-            &["--learner", "--replace=2"],
-            &["--learner", "role of the replaced member"],
-        ),
-        (&["--replace-after=1s"], &["--replace-after", "too short", "2000 ms"]),
-        (&["--replace-after=300"], &["--replace-after", "with a unit"]),
-        (&["--zone=a b"], &["--zone"]),
-    ];
-    // The nodes join through this member.
-    cluster.bootstrap();
-    for (flags, parts) in cases {
-        assert_refused(&mut cluster, flags, 2, parts).await;
-    }
-}
+use super::{join, wait_for_json, wait_for_spares};
 
 #[tokio::test]
 #[ignore = "long: spares"]

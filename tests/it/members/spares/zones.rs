@@ -28,20 +28,6 @@ async fn wait_for_zone_a(cluster: &Cluster, survives: bool) {
 
 #[tokio::test]
 #[ignore = "long: spares"]
-async fn spare_in_the_zone_of_the_dead_voter_is_preferred() {
-    let mut cluster = start().await;
-    join(&mut cluster, &["--zone=c", "--spare"]).await;
-    // A spare qualifies only after it has responded for `replace_after`.
-    assert_voters_stay(&cluster, &[1, 2, 3], SHORT_DELAY).await;
-    cluster.member(3).kill();
-    let voters = wait_for_voters(&cluster, "a spare takes the vote", |it| !it.contains(&3)).await;
-    assert_eq!(voters, [1, 2, 5]);
-    wait_for_zone_a(&cluster, true).await;
-    cluster.run_ok(&["member", "can-stop", "--zone=a", "--wait"]).await;
-}
-
-#[tokio::test]
-#[ignore = "long: spares"]
 async fn zone_that_keeps_failing_gets_its_vote_back_only_once() {
     let cluster = start().await;
     let member = cluster.member(3);

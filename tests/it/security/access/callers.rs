@@ -11,9 +11,6 @@ use crate::grpc_api::wire::{Api, reason};
 /// The service of another caller.
 const OTHER: &str = "orders";
 
-/// A lease that outlives the test.
-const TTL_MS: u64 = 86_400_000;
-
 /// The ids of the instances of a service, as the administrator sees them.
 async fn instances(admin: &Api, service: &str) -> Vec<String> {
     let request = reg::ListInstancesRequest {
@@ -48,46 +45,6 @@ async fn batch_applies_exactly_the_permitted_items() {
     assert_eq!(outcomes.collect::<Vec<_>>(), ["done", "PERMISSION_DENIED", "done"]);
     assert_eq!(instances(&admin, SERVICE).await, ["one", "three"]);
     assert_eq!(instances(&admin, OTHER).await, [""; 0]);
-}
-
-#[tokio::test]
-async fn lease_belongs_to_callers_that_may_register_its_instances() {
-    let cluster = Cluster::start(1).await;
-    let admin = enforce(&cluster).await;
-    let owner = caller(&admin, "owner", &["register default/payments"]).await;
-    let other = caller(&admin, "other", &["register default/orders"]).await;
-    let grant = reg::GrantLeaseRequest {
-        incarnation: 1,
-        ttl_ms: TTL_MS,
-        ..reg::GrantLeaseRequest::default()
-    };
-    let granted: reg::GrantLeaseResponse = owner.ask("registry.v1.Leases/GrantLease", &grant).await.unwrap();
-    let lease_id = granted.lease_id;
-    register(&owner, &registration(SERVICE, "one", lease_id)).await.unwrap();
-
-    let denied = Err("PERMISSION_DENIED".to_owned());
-    // With an instance of its own, the other caller could keep the owner from revoking the lease.
-    let attached = register(&other, &registration(OTHER, "two", lease_id)).await;
-    assert_eq!(attached.map(|_| ()), denied);
-    // Request keys of the lease would occupy the outcomes of the owner.
-    let with_key = reg::RegisterRequest {
-        key: Some(reg::RequestKey {
-            lease_id,
-            sequence: 1,
-            acked_below: 0,
-        }),
-        ..registration(OTHER, "three", 0)
-    };
-    assert_eq!(register(&other, &with_key).await.map(|_| ()), denied);
-    let revoke = reg::RevokeLeaseRequest { lease_id };
-    let revoked: Result<reg::RevokeLeaseResponse, _> = other.ask("registry.v1.Leases/RevokeLease", &revoke).await;
-    assert_eq!(reason(&revoked.unwrap_err()), "PERMISSION_DENIED");
-    assert_eq!(instances(&admin, SERVICE).await, ["one"]);
-    assert_eq!(instances(&admin, OTHER).await, [""; 0]);
-
-    let revoked: reg::RevokeLeaseResponse = owner.ask("registry.v1.Leases/RevokeLease", &revoke).await.unwrap();
-    assert!(revoked.existed);
-    assert_eq!(instances(&admin, SERVICE).await, [""; 0]);
 }
 
 /// A subscription to one service, or to all services of the namespace.

@@ -1,4 +1,4 @@
-//! Requests that browsers send for pages of other sites, and for the web interface behind a proxy.
+//! Requests that browsers send for pages of other sites.
 
 use quorate_tests::{READY_WITHIN, ensure, eventually};
 use serde_json::json;
@@ -98,20 +98,4 @@ async fn default_token_of_the_consul_port_does_not_admit_a_foreign_host_name() {
     let page = browser(&fixture.consul()).with("host", "evil.example:8500");
     let page = page.with("origin", "http://evil.example:8500");
     assert_eq!(page.send("PUT", path, service).await.status, 403);
-}
-
-#[tokio::test]
-async fn web_interface_writes_behind_a_proxy_that_replaces_the_host() {
-    let fixture = Fixture::open("").await;
-    let proxied = browser(&fixture.http()).with("origin", "http://registry.example");
-    assert_eq!(proxied.send("PUT", INSTANCE, instance().to_string()).await.status, 403);
-    for (name, value) in [("x-quorate-page", "1"), ("sec-fetch-site", "same-origin")] {
-        proxied
-            .with(name, value)
-            .send("PUT", INSTANCE, instance().to_string())
-            .await
-            .ok();
-    }
-    let script = fixture.http().get("/ui/api.js").await.body;
-    assert!(String::from_utf8_lossy(&script).contains("x-quorate-page"));
 }

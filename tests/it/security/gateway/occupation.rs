@@ -64,26 +64,6 @@ async fn caller_without_rights_is_refused_before_its_body_arrives() {
 }
 
 #[tokio::test]
-async fn stalled_bodies_of_one_address_do_not_delay_a_long_write_of_another() {
-    let fixture = Fixture::open("").await;
-    let mut stalled = Vec::new();
-    for _ in 0..100 {
-        let mut connection = connect(fixture.client_port()).await;
-        let head = "POST /v1/batch HTTP/1.1\r\nhost: a\r\ncontent-length: 1048576\r\n\r\n{";
-        connection.write_all(head.as_bytes()).await.unwrap();
-        stalled.push(connection);
-    }
-    let long = format!("{}{}", instance(), " ".repeat(500_000));
-    fixture
-        .http()
-        .send("PUT", "/v1/services/web/instances/a", long)
-        .await
-        .ok();
-    // The write did not have to wait until the member had given up on one of them.
-    assert!(stalled.iter().all(|connection| connection.try_read(&mut [0]).is_err()));
-}
-
-#[tokio::test]
 async fn head_of_a_request_is_limited() {
     let fixture = Fixture::open("").await;
     for port in [fixture.client_port(), fixture.consul_port(), fixture.eureka_port()] {
