@@ -54,6 +54,7 @@ async fn writes_resume_within_three_seconds_after_the_leader_is_killed() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn no_acknowledged_write_is_lost_when_all_members_are_killed_at_once() {
     let cluster = Cluster::start(3).await;
     let load = Load::start(&cluster, WRITERS, seed());

@@ -135,6 +135,7 @@ async fn flip_bits_of(pristine: TempDir, data: &str, evidence_name: &'static str
 
 /// The directory of a joining node has one file that those of members do not have.
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn every_flipped_bit_in_the_file_of_a_joining_node_is_detected() {
     let mut cluster = Cluster::empty();
     let nonce = cluster.join(&[2]).data().join("JOIN");

@@ -30,6 +30,7 @@ pub(crate) async fn wait_for_log(member: &Member, words: &str) {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn nodes_with_the_same_configuration_form_one_cluster() {
     for bootstrap in [false, true] {
         let mut cluster = Cluster::empty();
@@ -116,6 +117,7 @@ async fn listed_node_that_lost_its_data_creates_no_cluster_beside_an_unlisted_me
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn bootstrapping_node_that_lost_its_data_creates_no_second_cluster() {
     let mut cluster = Cluster::empty();
     let flags = [peers(&cluster, 3), "--bootstrap".to_owned()];

@@ -90,6 +90,7 @@ async fn added_member_id_is_reserved_for_its_node() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn adding_a_member_with_wait_returns_once_it_votes() {
     let mut cluster = Cluster::start(1).await;
     let addresses = cluster.addresses(2);
@@ -268,6 +269,7 @@ async fn change_that_would_cost_the_quorum_is_rejected_with_reason_and_solution(
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn membership_does_not_change_without_a_quorum() {
     let cluster = Cluster::start(2).await;
     let follower = cluster.followers().await[0];

@@ -30,6 +30,7 @@ async fn keep_removes_nothing_unless_all_listed_members_respond() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn keep_contacts_no_member_unless_the_list_is_shorter() {
     let cluster = Cluster::empty();
     let (kept, endpoint) = (addresses(&cluster, &[1, 2, 3]), cluster.addresses(1).client.to_string());

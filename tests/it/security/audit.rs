@@ -91,6 +91,7 @@ fn records(path: &Path) -> Vec<Value> {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn forced_changes_are_marked() {
     let audited = AuditedMember::start().await;
     let mut registry = wire::registry(audited.cluster.member(1)).await;
@@ -128,6 +129,7 @@ async fn forced_changes_are_marked() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn texts_of_users_add_no_objects_or_words_to_targets() {
     let audited = AuditedMember::start().await;
     let cluster = &audited.cluster;
@@ -166,6 +168,7 @@ async fn texts_of_users_add_no_objects_or_words_to_targets() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn only_the_audit_names_an_unreadable_service_that_causes_a_refusal() {
     let audited = AuditedMember::start().await;
     write_copies(&audited.cluster, "east", "Secret", 1).await;

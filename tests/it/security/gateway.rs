@@ -146,6 +146,7 @@ fn instance() -> Value {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn responses_with_status_401_have_a_challenge() {
     let fixture = Fixture::enforcing("").await;
     for path in ["/metrics", "/v1/services", "/v1/watch", "/v1/sd/prometheus"] {

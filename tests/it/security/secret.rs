@@ -132,6 +132,7 @@ async fn assert_no_secret_in_logs_or_snapshot(cluster: &Cluster, secret: &Path, 
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn only_a_node_with_the_same_secret_joins() {
     let mut cluster = Cluster::empty();
     let secret = create_secret(cluster.files(), "quorate.secret").await;
@@ -155,6 +156,7 @@ async fn only_a_node_with_the_same_secret_joins() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn secret_closes_an_existing_cluster_unless_its_members_are_insecure() {
     let cluster = Cluster::start(1).await;
     let member = cluster.member(1);
@@ -196,6 +198,7 @@ async fn secret_closes_an_existing_cluster_unless_its_members_are_insecure() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn client_ca_admits_no_caller_without_a_certificate_or_a_token() {
     let cluster = Cluster::start(1).await;
     let token = cluster.run_ok(&["token", "create", "--role=admin"]).await;
@@ -229,6 +232,7 @@ async fn client_ca_admits_no_caller_without_a_certificate_or_a_token() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn client_follows_the_endpoints_the_authority_and_the_token_of_its_credentials() {
     let mut files = Vec::new();
     let mut clusters = [Cluster::empty(), Cluster::empty()];

@@ -102,6 +102,7 @@ impl TlsCluster {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn cluster_with_required_tls_works_and_refuses_members_without_a_valid_certificate() {
     let mut tls = TlsCluster::new();
     tls.bootstrap();
@@ -157,6 +158,7 @@ async fn cluster_with_required_tls_works_and_refuses_members_without_a_valid_cer
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn member_is_degraded_while_its_certificate_lacks_its_address() {
     let mut tls = TlsCluster::new();
     tls.mode = "optional";

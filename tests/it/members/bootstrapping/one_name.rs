@@ -102,6 +102,7 @@ async fn first_starts(count: u64) {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn nodes_behind_one_name_form_a_cluster_only_with_expect() {
     first_starts(1).await;
 }

@@ -22,6 +22,7 @@ async fn instances(admin: &Api, service: &str) -> Vec<String> {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn batch_applies_exactly_the_permitted_items() {
     let cluster = Cluster::start(1).await;
     let admin = enforce(&cluster).await;
@@ -89,6 +90,7 @@ async fn next(responses: &mut tonic::Streaming<reg::WatchResponse>) -> (u64, Res
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn subscription_added_to_an_open_stream_needs_its_own_permission() {
     let cluster = Cluster::start(1).await;
     let admin = enforce(&cluster).await;

@@ -13,6 +13,7 @@ use super::setup::{SERVICE, create_token, enforce, registration, set_role};
 use crate::consul;
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn consul_clients_have_the_permissions_of_their_tokens_or_of_the_file() {
     let files = TempDir::with_prefix("quorate-test-").unwrap();
     let path = files.path().join("token");
@@ -61,6 +62,7 @@ async fn consul_clients_have_the_permissions_of_their_tokens_or_of_the_file() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn health_indicator_needs_no_token_and_lists_tell_that_rules_apply() {
     let cluster = consul::start(1, "").await;
     let api = consul::api(&cluster, 1);

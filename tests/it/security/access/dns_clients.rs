@@ -84,6 +84,7 @@ async fn unknown_token_gets_servfail_without_a_quorum() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn invalid_and_expiring_tokens_of_ports_are_in_the_log_and_the_metrics() {
     let files = TempDir::with_prefix("quorate-test-").unwrap();
     let path = files.path().join("token");

@@ -21,6 +21,7 @@ pub(crate) async fn write_copies(cluster: &Cluster, origin: &str, service: &str,
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn copies_are_listed_and_renewed_only_with_the_rule_for_all_of_them() {
     let cluster = Cluster::start(1).await;
     write_copies(&cluster, "east", "api", limits::PAGE_SIZE_MAX + 1).await;

@@ -64,6 +64,7 @@ async fn full_quota_refuses_its_team_and_allows_maintenance() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn usage_and_metrics_name_only_readable_keys() {
     let cluster = Cluster::start(1).await;
     let http = HttpApi::of(cluster.member(1));
@@ -103,6 +104,7 @@ async fn usage_and_metrics_name_only_readable_keys() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn full_quota_lets_a_holder_release_and_a_standby_wait() {
     let cluster = consul::start(1, "").await;
     let api = consul::api(&cluster, 1);

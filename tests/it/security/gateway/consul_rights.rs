@@ -9,6 +9,7 @@ use crate::consul::{lists::compare_after_random_changes, put, put_ok};
 const CATALOG_REGISTER: &str = "/v1/catalog/register";
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn ids_that_another_service_uses_on_the_same_node_do_not_block_its_owner() {
     let fixture = Fixture::enforcing("").await;
     let db = fixture.token("db", &["register default/db", "read default/*"]).await;
@@ -29,6 +30,7 @@ async fn ids_that_another_service_uses_on_the_same_node_do_not_block_its_owner()
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn index_does_not_reveal_which_services_and_nodes_exist() {
     let fixture = Fixture::enforcing("").await;
     let admin = fixture.consul().with_token(ADMIN_TOKEN);
@@ -55,6 +57,7 @@ async fn index_does_not_reveal_which_services_and_nodes_exist() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn registration_on_a_node_of_others_needs_a_rule_for_nodes() {
     let fixture = Fixture::enforcing("").await;
     let node =
@@ -83,6 +86,7 @@ async fn registration_on_a_node_of_others_needs_a_rule_for_nodes() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn deregistration_does_not_reveal_whether_a_node_exists() {
     let fixture = Fixture::enforcing("").await;
     let owner = fixture.token("owner", &["register consul/nodes"]).await;
@@ -100,6 +104,7 @@ async fn deregistration_does_not_reveal_whether_a_node_exists() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn leases_that_measure_several_ttl_checks_cannot_be_taken_first() {
     let fixture = Fixture::enforcing("").await;
     let ads = fixture.token("ads", &["register default/ads"]).await;

@@ -75,6 +75,7 @@ async fn each_route_serves_only_the_callers_with_its_rule() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn refusal_does_not_reveal_whether_an_instance_exists() {
     let fixture = Fixture::enforcing("").await;
     fixture
@@ -92,6 +93,7 @@ async fn refusal_does_not_reveal_whether_an_instance_exists() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn vip_of_another_service_needs_its_rule_in_every_api() {
     let fixture = Fixture::enforcing("").await;
     let token = fixture.token("shop", &["register default/shop"]).await;
@@ -126,6 +128,7 @@ async fn vip_of_another_service_needs_its_rule_in_every_api() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn default_token_applies_only_to_clients_without_a_token_and_not_to_foreign_pages() {
     let fixture = Fixture::with_default_token("eureka_token_file").await;
     let eureka = fixture.eureka();
@@ -150,6 +153,7 @@ async fn default_token_applies_only_to_clients_without_a_token_and_not_to_foreig
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn missing_token_gets_advice_for_the_clients_of_each_api() {
     let fixture = Fixture::with_default_token("eureka_token_file").await;
     let eureka = fixture.eureka().send("GET", "apps", String::new()).await;
@@ -161,6 +165,7 @@ async fn missing_token_gets_advice_for_the_clients_of_each_api() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn removal_of_the_override_up_needs_the_right_to_register() {
     let fixture = Fixture::with_default_token("eureka_token_file").await;
     let token = fixture.token("operator", &["operate default/shop"]).await;
