@@ -3,7 +3,6 @@
 
 mod access;
 mod applied_entries;
-mod apply_time;
 mod arbitrary;
 mod atomic;
 mod canonical;
