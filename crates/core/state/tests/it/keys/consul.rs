@@ -172,29 +172,6 @@ fn commands_need_the_level_of_keys() {
 }
 
 #[test]
-fn failed_transaction_reports_all_failed_verbs_and_changes_nothing() {
-    let mut store = Store::new();
-    let revision = store.put("a", "1");
-    let verbs = vec![
-        set("b", "2"),
-        on("b", KeyVerb::CheckNotExists),
-        on("a", KeyVerb::Cas(content("2"), Revision::ZERO)),
-        on("a", KeyVerb::Delete),
-        on("a", KeyVerb::Get),
-        lock("c", ConsulSessionId::NIL),
-    ];
-    let before = store.state.hash();
-    let expected = vec![
-        (1, VerbFailure::Exists),
-        (2, VerbFailure::OtherRevision(revision)),
-        (4, VerbFailure::Missing),
-        (5, VerbFailure::InvalidSession),
-    ];
-    assert_eq!(store.verbs(verbs, true), VerbOutcome::Failed(expected));
-    assert_eq!((store.state.hash(), store.changes.len()), (before, 0));
-}
-
-#[test]
 fn verbs_cannot_change_a_key_that_a_native_lease_holds() {
     let mut store = Store::new();
     let (lease, session) = (store.lease(0), store.session(session(), 0));

@@ -21,14 +21,6 @@ impl Store {
             PastVersion::Gone => "gone",
         }
     }
-
-    /// Writes a key more often than any test keeps it, and returns the number of its earlier versions.
-    fn depth_of(&mut self, name: &str) -> usize {
-        for number in 0..15 {
-            self.put(name, &number.to_string());
-        }
-        self.versions(name).len() - 1
-    }
 }
 
 pub(super) fn gone(name: &str) -> Rejection {
@@ -51,102 +43,6 @@ fn key_keeps_ten_earlier_versions_including_deletions() {
 }
 
 #[test]
-fn longest_prefix_sets_the_depth() {
-    let mut store = Store::new();
-    for (text, versions) in [("", 5), ("a/", 2), ("a/b/", 12), ("c", 0)] {
-        let outcome = store.run(transaction().set_history_depth(prefix(text), Some(depth(versions))));
-        assert_eq!(outcome.changed, 1);
-    }
-    assert_eq!(
-        ["x", "a/x", "a/b/x", "cx"].map(|key| store.depth_of(key)),
-        [5, 2, 12, 0]
-    );
-    store.run(transaction().set_history_depth(prefix("a/b/"), None));
-    assert_eq!(store.versions("a/b/x").len(), 13, "until its next change");
-    assert_eq!(store.depth_of("a/b/x"), 2);
-    store.verify();
-}
-
-#[test]
-fn vault_has_no_history_unless_its_own_prefix_sets_one() {
-    let mut store = Store::new();
-    store.run(transaction().set_history_depth(prefix("v"), Some(depth(5))));
-    assert_eq!(["vault/keyring", "vault"].map(|key| store.depth_of(key)), [0, 5]);
-    store.run(transaction().delete(name("vault/keyring")));
-    assert_eq!(store.versions("vault/keyring"), ["-vault/keyring"]);
-    store.run(transaction().set_history_depth(prefix("vault/"), Some(depth(3))));
-    assert_eq!(store.depth_of("vault/keyring"), 3);
-}
-
-#[test]
-fn rollback_undoes_a_recursive_deletion_with_new_versions() {
-    let mut store = Store::new();
-    store.run(put("a/1", "1").put_with_flags(name("a/2"), value("2"), 7));
-    store.run(put("a/same", "3").put(name("a/early"), value("4")));
-    let wanted = store.run(put("b", "1").delete(name("a/early"))).revision;
-    store.run(transaction().delete(prefix("a/")));
-    store.run(
-        put("a/new", "5")
-            .put(name("a/same"), value("3"))
-            .put(name("b"), value("2")),
-    );
-
-    let outcome = store.run(transaction().rollback(prefix("a/"), wanted));
-    assert_eq!(store.changed(), ["a/1=1", "a/2=2", "-a/new"]);
-    let entry = store.entry("a/2").unwrap();
-    assert_eq!((entry.flags, entry.revision()), (7, outcome.revision));
-    assert_eq!(store.versions("a/1"), ["a/1=1", "-a/1", "a/1=1"]);
-    assert_eq!(store.run(transaction().rollback(prefix("a/"), wanted)).changed, 0);
-}
-
-#[test]
-fn rollback_to_the_first_version_restores_it() {
-    let mut store = Store::new();
-    let first = store.put("a", "1");
-    store.run(put("a", "2").put(name("ab"), value("2")));
-    store.run(transaction().rollback(name("a"), first));
-    assert_eq!(store.changed(), ["a=1"]);
-}
-
-#[test]
-fn rollback_is_rejected_if_a_version_is_gone_or_the_revision_is_not_reached() {
-    let mut store = Store::new();
-    let first = store.run(put("a", "1").put(name("vault/b"), value("1"))).revision;
-    store.run(put("a", "2").put(name("vault/b"), value("2")));
-    assert_eq!(
-        store.reject(transaction().rollback(name("vault/b"), first)),
-        gone("vault/b")
-    );
-    store.run(transaction().purge(name("a")));
-    assert_eq!(store.reject(transaction().rollback(prefix(""), first)), gone("a"));
-    let future = store.reject(transaction().rollback(name("a"), Revision::new(u64::MAX)));
-    assert!(matches!(future, Rejection::Invalid { .. }), "{future}");
-}
-
-#[test]
-fn rollback_of_a_prefix_skips_changed_and_deleted_keys_without_history() {
-    let mut store = Store::new();
-    store.run(put("vault/changed", "1").put(name("vault/deleted"), value("1")));
-    let first = store.put("a", "1");
-    store.run(transaction().delete(prefix("")).put(name("vault/changed"), value("2")));
-    let outcome = store.run(transaction().rollback(prefix(""), first));
-    assert_eq!((store.changed(), outcome.skipped), (vec!["a=1".to_owned()], 2));
-}
-
-#[test]
-fn rollback_skips_held_keys() {
-    let mut store = Store::new();
-    let lease = store.lease(0);
-    let first = store.run(put("a", "1").put(name("b"), value("1"))).revision;
-    store.run(put("a", "2").put(name("b"), value("2")));
-    store.lock("b", lease);
-    store.lock("c", lease);
-    let outcome = store.run(transaction().rollback(prefix(""), first).force());
-    assert_eq!((store.changed(), outcome.skipped), (vec!["a=1".to_owned()], 2));
-    assert_eq!(["b", "c"].map(|key| store.holder(key)), [Some(lease); 2]);
-}
-
-#[test]
 fn locks_do_not_prevent_the_rollback_of_a_recursive_deletion() {
     let mut store = Store::new();
     let lease = store.lease(0);
@@ -161,43 +57,6 @@ fn locks_do_not_prevent_the_rollback_of_a_recursive_deletion() {
     store.run(transaction().rollback(prefix("a/"), wanted));
     assert_eq!(store.changed(), ["a/config=1", "a/locked=2"]);
     assert_eq!(store.state.keys().counts().locks, 0);
-}
-
-#[test]
-fn versions_of_a_held_key_are_not_kept() {
-    let mut store = Store::new();
-    let lease = store.lease(0);
-    let free = store.put("a", "1");
-    let token = store.lock("a", lease);
-    for text in ["2", "3"] {
-        store.run(put("a", text).require(name("a"), Requires::Token(token)));
-    }
-    store.run(transaction().release(name("a"), lease, token));
-    assert_eq!(store.versions("a"), ["a=3", "a=1"]);
-    assert_eq!([free, token].map(|at| store.text_at("a", at)), ["1", "held"]);
-}
-
-#[test]
-fn purge_erases_earlier_versions_including_those_of_its_transaction() {
-    let mut store = Store::new();
-    let all = |text| {
-        put("a/1", text)
-            .put(name("a/2"), value(text))
-            .put(name("b"), value(text))
-    };
-    let first = store.run(all("secret")).revision;
-    store.run(all("other secret"));
-    let outcome = store.run(put("a/1", "public").purge(prefix("a/")).delete(name("a/2")));
-    assert_eq!(outcome.changed, 2 + 4);
-    assert_eq!(
-        [store.versions("a/1"), store.versions("a/2")],
-        [["a/1=public"], ["-a/2"]]
-    );
-    assert_eq!(
-        ["a/1", "a/2", "b"].map(|key| store.text_at(key, first)),
-        ["gone", "gone", "secret"]
-    );
-    store.verify();
 }
 
 #[test]

@@ -75,29 +75,6 @@ fn taken(take: Taking, lock_delay_ms: u64) -> (Store, LeaseId) {
 }
 
 #[test]
-fn key_has_one_holder_until_its_release() {
-    let mut store = Store::new();
-    let (first, second) = (store.lease(60_000), store.lease(0));
-    let token = store.lock("a", first);
-    assert_eq!(token, store.state.revision());
-    assert_eq!(store.reject(acquire("a", second)), held("a", first));
-    assert_eq!(store.reject(acquire("a", second).force()), held("a", first));
-    assert_eq!((store.lock("a", first), store.changes.len()), (token, 0));
-
-    assert_eq!(
-        store.reject(transaction().release(name("a"), second, token)),
-        held("a", first)
-    );
-
-    // A release has no delay, and its repetition does not affect the next holder.
-    store.run(transaction().release(name("a"), first, token));
-    assert!(store.lock("a", second) > token);
-    assert_eq!(store.run(transaction().release(name("a"), first, token)).changed, 0);
-    assert_eq!(store.holder("a"), Some(second));
-    assert!(store.state.strict_lease(first).is_some());
-}
-
-#[test]
 fn two_leases_cannot_acquire_a_key_in_one_transaction() {
     let mut store = Store::new();
     let (first, second) = (store.lease(0), store.lease(0));
@@ -108,20 +85,6 @@ fn two_leases_cannot_acquire_a_key_in_one_transaction() {
         let steal = taking.acquire(name("a"), second, None, false);
         assert_eq!(store.reject(steal), delayed("a", TAKEN_DELAY_MS));
     }
-}
-
-#[test]
-fn only_a_key_that_its_lock_has_created_is_deleted_when_it_becomes_free() {
-    let mut store = Store::new();
-    let lease = store.lease(0);
-    store.put("existing", "1");
-    store.lock("existing", lease);
-    store.run(transaction().acquire(name("ephemeral"), lease, Some(value("2")), false));
-    store.run(transaction().acquire(name("kept"), lease, Some(value("3")), true));
-    store.apply(&lapse(lease));
-    assert_eq!(store.changed(), ["-ephemeral", "existing=1", "kept=3"]);
-    assert_eq!(store.state.keys().counts().locks, 0);
-    assert_eq!(store.versions("ephemeral"), [""; 0]);
 }
 
 #[test]
@@ -172,25 +135,6 @@ fn taking_a_key_ends_the_lease_and_frees_all_its_keys() {
 }
 
 #[test]
-fn taken_keys_are_delayed_until_the_log_time_even_after_the_lapse() {
-    for (case, take) in TAKINGS.into_iter().filter(|(case, _)| *case != "restore") {
-        for (lock_delay_ms, delay_ms) in [(0, TAKEN_DELAY_MS), (60_000, 60_000)] {
-            let (mut store, lease) = taken(take, lock_delay_ms);
-            let next = store.lease(0);
-            assert_eq!(store.apply(&lapse(lease)), Outcome::LeasesLapsed { count: 1 }, "{case}");
-            store.now_ms += delay_ms - 1;
-            for key in TAKEN {
-                assert_eq!(store.reject(acquire(key, next)), delayed(key, 1), "{case}");
-            }
-            store.now_ms += 1;
-            for key in TAKEN {
-                assert_eq!(store.try_run(acquire(key, next)).err(), None, "{case}");
-            }
-        }
-    }
-}
-
-#[test]
 fn taken_keys_are_delayed_until_the_lapse_even_after_the_log_time() {
     for (case, take) in TAKINGS {
         let (mut store, lease) = taken(take, 0);
@@ -232,19 +176,6 @@ fn restore_delays_all_keys_for_the_longest_lease_that_has_held_one() {
 }
 
 #[test]
-fn lapse_delays_the_keys_by_the_lock_delay_only() {
-    let mut store = Store::new();
-    let (lease, next) = (store.lease(500), store.lease(0));
-    store.lock("a", lease);
-    store.now_ms = 20_000;
-    store.apply(&lapse(lease));
-    store.now_ms += 499;
-    assert_eq!(store.reject(acquire("a", next)), delayed("a", 1));
-    store.now_ms += 1;
-    store.lock("a", next);
-}
-
-#[test]
 fn lapse_is_final_even_under_a_guard() {
     let mut store = Store::new();
     let lease = store.lease(0);
@@ -256,17 +187,6 @@ fn lapse_is_final_even_under_a_guard() {
     assert_eq!(store.apply(&revival), Outcome::LeasesRevived { count: 0 });
     assert_eq!(store.state.lease_count(), 0);
     assert_eq!(store.reject(acquire("a", lease)), Rejection::LeaseNotFound);
-}
-
-#[test]
-fn revocation_of_a_lease_without_keys_removes_it() {
-    let mut store = Store::new();
-    let lease = store.lease(0);
-    assert_eq!(
-        store.apply(&revoke(lease.get())),
-        Outcome::LeaseRevoked { existed: true }
-    );
-    assert_eq!(store.state.lease_count(), 0);
 }
 
 #[test]

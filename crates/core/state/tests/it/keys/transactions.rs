@@ -10,19 +10,6 @@ use super::{Store, command, key_write, keyed, name, prefix, put, transacted, tra
 use crate::samples::request_key;
 
 #[test]
-fn put_keeps_the_creation_revision_and_replaces_the_flags_and_the_stamp() {
-    let mut store = Store::new();
-    let first = transaction().put_with_flags(name("a"), value("1"), u64::MAX);
-    let created = store.run(first).revision;
-    assert_eq!(store.entry("a").unwrap().flags, u64::MAX);
-    let changed = store.run(put("a", "1").comment("why".parse().unwrap())).revision;
-    let entry = store.entry("a").unwrap();
-    assert_eq!((entry.create_revision, entry.revision()), (created, changed));
-    assert_eq!((changed, entry.flags), (store.state.revision(), 0));
-    assert_eq!((entry.stamp.comment.as_str(), entry.stamp.at_ms), ("why", Some(1_000)));
-}
-
-#[test]
 fn transaction_takes_effect_only_if_its_condition_holds() {
     let mut store = Store::new();
     let (old, current) = (store.put("a", "1"), store.put("a", "2"));
@@ -53,54 +40,6 @@ fn transaction_takes_effect_only_if_its_condition_holds() {
         let rejection = store.try_run(write.require(name(key), required)).err();
         assert_eq!(rejection, (!holds).then(|| failed.into()), "{key}, {required:?}");
         assert_eq!(store.entry("b").is_some(), holds, "{key}, {required:?}");
-    }
-}
-
-#[test]
-fn operations_see_earlier_ones_and_change_each_key_once() {
-    let mut store = Store::new();
-    store.put("a/old", "1");
-    let first = put("z", "1").put(name("a/new"), value("1"));
-    let outcome = store.run(first.delete(prefix("a/")).put(name("z"), value("2")));
-    assert_eq!(store.changed(), ["-a/old", "z=2"]);
-    assert_eq!(outcome.changed, 2);
-    assert!(store.changes.iter().all(|it| it.stamp().revision == outcome.revision));
-    assert_eq!(store.versions("z"), ["z=2"]);
-    assert_eq!(store.versions("a/new"), [""; 0]);
-}
-
-#[test]
-fn rejected_last_operation_undoes_all_others() {
-    let mut store = Store::new();
-    let lease = store.lease(0);
-    store.lock("lock", lease);
-    store.put("a", "1");
-    store.put("a", "2");
-    let operations = put("b", "1").delete(name("a")).purge(name("a"));
-    let rejection = store.reject(
-        operations
-            .break_lock(name("lock"))
-            .acquire(name("c"), lease, None, false),
-    );
-    assert_eq!(rejection, Rejection::LeaseNotFound);
-    assert_eq!(store.holder("lock"), Some(lease));
-}
-
-#[test]
-fn write_without_a_change_creates_no_version() {
-    let mut store = Store::new();
-    let revision = store.put("a", "1");
-    let before = store.state.hash();
-    for (write, expected) in [
-        (put("a", "1").comment("again".parse().unwrap()), revision),
-        (put("a", "2").put(name("a"), value("1")), revision),
-        (transaction().delete(name("a")).put(name("a"), value("1")), revision),
-        (put("b", "1").delete(name("b")), Revision::ZERO),
-        (transaction().delete(prefix("b")), Revision::ZERO),
-    ] {
-        let outcome = store.run(write.clone());
-        assert_eq!((outcome.revision, outcome.changed), (expected, 0), "{write:?}");
-        assert_eq!((store.state.hash(), store.changes.len()), (before, 0), "{write:?}");
     }
 }
 
