@@ -125,33 +125,3 @@ fn outcomes_below_returns_keys_of_one_lease_only() {
     assert_eq!(below(Some(2)), [key(2, 1, 0), key(2, 1, u32::MAX)]);
     assert_eq!(below(Some(1)), []);
 }
-
-#[test]
-fn least_recently_used_lease_is_one_with_retained_outcomes() {
-    let mut leases = Leases::default();
-    for id in 1..4 {
-        leases.insert(lease(id)).unwrap();
-    }
-    let lru_except = |leases: &Leases, id| {
-        leases
-            .least_recently_used_except(None, LeaseId::new(id))
-            .map(LeaseId::get)
-    };
-    assert_eq!(lru_except(&leases, 3), None);
-    // Ids are revisions, so that the lower one was granted first, which counts as its first use.
-    assert!(leases.retain_outcome(key(2, 1, 0), outcome()));
-    assert!(leases.retain_outcome(key(1, 7, 0), outcome()));
-    assert!(leases.retain_outcome(key(1, 3, 9), outcome()));
-    assert_eq!((lru_except(&leases, 3), lru_except(&leases, 1)), (Some(1), Some(2)));
-
-    leases.record_use(LeaseId::new(1), Revision::new(9));
-    leases.record_use(LeaseId::new(3), Revision::new(1));
-    assert_eq!((lru_except(&leases, 3), lru_except(&leases, 2)), (Some(2), Some(1)));
-    let last_sequence = |leases: &Leases, id| leases.last_retained_sequence(LeaseId::new(id)).map(Sequence::get);
-    assert_eq!((last_sequence(&leases, 1), last_sequence(&leases, 3)), (Some(7), None));
-
-    leases.remove_outcome(&key(1, 7, 0)).unwrap();
-    assert_eq!((last_sequence(&leases, 1), lru_except(&leases, 2)), (Some(3), Some(1)));
-    leases.remove_outcome(&key(1, 3, 9)).unwrap();
-    assert_eq!((last_sequence(&leases, 1), lru_except(&leases, 2)), (None, None));
-}

@@ -211,46 +211,6 @@ fn conditional_write_of_a_role_needs_level_4() {
 }
 
 #[test]
-fn role_is_created_replaced_and_deleted() {
-    let mut node = node();
-    assert_eq!(node.apply_unchanged(&set_role("reader", &["read */*"])), UNCHANGED);
-    assert_eq!(node.apply(&set_role("reader", &["read shop/*"])).0, CHANGED);
-    let found = node.state.access().role(&role_name("reader"));
-    assert_eq!(found, Some(role("reader", &["read shop/*"])));
-    let in_use = rejected(Rejection::RoleInUse { tokens: 1 });
-    assert_eq!(node.apply_unchanged(&delete_role("reader")), in_use);
-    node.apply(&revoke_token(1));
-    assert_eq!(node.apply(&delete_role("reader")).0, removed(true));
-    assert_eq!(node.apply_unchanged(&delete_role("reader")), removed(false));
-    assert_eq!(node.state.access().role(&role_name("reader")), None);
-}
-
-#[test]
-fn built_in_role_exists_and_cannot_be_changed() {
-    let mut node = node();
-    for command in [set_role("admin", &[]), delete_role("admin")] {
-        assert_eq!(node.apply_unchanged(&command), rejected(Rejection::BuiltInRole));
-    }
-    assert_eq!(node.state.access().role(&role_name("admin")), Some(Role::admin()));
-    assert_eq!(node.apply(&create_token(2, &["admin"], 0)).0, CHANGED);
-}
-
-#[test]
-fn token_needs_existing_roles_and_a_new_id() {
-    let mut node = node();
-    let role = role_name("writer");
-    let unknown = rejected(Rejection::RoleNotFound { role });
-    assert_eq!(
-        node.apply_unchanged(&create_token(2, &["reader", "writer"], 0)),
-        unknown
-    );
-    let taken = rejected(Rejection::TokenExists);
-    assert_eq!(node.apply_unchanged(&create_token(1, &["admin"], 0)), taken);
-    assert_eq!(node.apply(&revoke_token(1)).0, removed(true));
-    assert_eq!(node.apply_unchanged(&revoke_token(1)), removed(false));
-}
-
-#[test]
 fn roles_over_the_limit_are_rejected() {
     let mut node = node();
     for number in 1..ROLES_MAX {

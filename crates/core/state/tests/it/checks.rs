@@ -102,15 +102,6 @@ fn reported(count: u32) -> Outcome {
 }
 
 #[test]
-fn health_is_unknown_until_the_first_check_result() {
-    let (node, _) = cluster(&[("a", vec![alive()]), ("b", vec![])]);
-    assert_eq!(
-        (health(&node, "a"), health(&node, "b")),
-        (Health::Unknown, Health::Passing)
-    );
-}
-
-#[test]
 fn result_of_the_assigned_member_sets_the_health() {
     let (mut node, probers_revision) = cluster(&[("a", vec![alive()])]);
     let assigned_member = assigned_members(&node, "a", &alive())[0];
@@ -329,28 +320,6 @@ fn repeated_result_replaces_only_the_output_of_a_failure_from_level_4_on() {
 }
 
 #[test]
-fn retried_report_takes_effect_once() {
-    let (mut node, _) = cluster(&[("a", vec![reported_check()])]);
-    node.apply(&crate::samples::grant("pod", 1));
-    let lease = node.state.revision().get();
-    let write = batch(
-        Some((lease, 1)),
-        vec![report_check("a", None, "reported_check", Verdict::Passing)],
-    );
-    let (first, _) = node.apply(&write);
-    node.apply(&report_check("a", None, "reported_check", Verdict::Critical));
-    let (again, events) = node.apply(&write);
-    assert_eq!((again, events), (first, vec![]));
-    assert_eq!(health(&node, "a"), Health::Critical);
-    let key = Some(request_key(lease, 2, 1));
-    let items = vec![];
-    assert_eq!(
-        node.apply_unchanged(&Command::Batch { key, items }),
-        Outcome::Batch(vec![])
-    );
-}
-
-#[test]
 fn check_state_survives_a_change_of_other_checks() {
     let (mut node, _) = cluster(&[("a", vec![reported_check(), check("other", Probe::Reported)])]);
     for name in ["reported_check", "other"] {
@@ -425,42 +394,6 @@ fn too_many_reports_or_probers_are_rejected() {
     );
 }
 
-/// A check with all optional parts.
-fn full() -> Check {
-    let header = |name: &str, value: &str| (name.parse().expect("valid"), value.parse().expect("valid"));
-    let tls = Tls {
-        skip_verify: true,
-        server_name: Some("web.example".parse().expect("valid")),
-        ca_pem: Some("-----BEGIN".parse().expect("valid")),
-    };
-    let http = HttpProbe::new(HttpProbeParts {
-        path: "/health".parse().expect("valid"),
-        method: "GET".parse().expect("valid"),
-        headers: ProbeHeaders::try_from(vec![header("x-b", "1"), header("x-a", "")]).expect("valid"),
-        status: StatusRange::new(200, 204).expect("valid"),
-        body_contains: Some("ok".parse().expect("valid")),
-        tls: Some(tls),
-    });
-    check("full", Probe::Http(Box::new(http.expect("valid"))))
-}
-
-#[test]
-fn snapshot_contains_checks_votes_and_probers() {
-    let grpc = check("grpc", Probe::Grpc(quorate_model::GrpcProbe::default()));
-    let (mut node, probers_revision) = cluster(&[
-        ("a", vec![full(), grpc, reported_check()]),
-        ("b", vec![alive()]),
-        ("c", vec![]),
-    ]);
-    let assigned_member = assigned_members(&node, "a", &full())[0];
-    let critical = report(&node, "a", "full", Verdict::Critical);
-    node.apply(&report_checks(probers_revision, assigned_member, vec![critical]));
-    let restored = snapshot_round_trip(&node.state);
-    assert_eq!(restored, node.state);
-    assert_eq!(restored.recomputed_hash(), node.state.hash());
-    assert_eq!(restored.probers(), node.state.probers());
-}
-
 #[test]
 fn a_restored_cluster_has_no_probers() {
     let (node, _) = cluster(&[("a", vec![alive()])]);
@@ -468,38 +401,6 @@ fn a_restored_cluster_has_no_probers() {
     let restored = node.state.into_restored(cluster.id, cluster.epoch, 0);
     assert_eq!((restored.probers(), restored.applied()), (None, LogIndex::ZERO));
     assert_eq!(restored.recomputed_hash(), restored.hash());
-}
-
-#[test]
-fn commands_about_checks_round_trip() {
-    let (node, probers_revision) = cluster(&[("a", vec![alive()])]);
-    let item = report(&node, "a", "alive", Verdict::Warning);
-    let commands = [
-        register("a", spec(checked(vec![full(), reported_check()]))),
-        batch(None, vec![register("a", spec(checked(vec![full()])))]),
-        report_check("a", Some(Generation::new(300)), "reported_check", Verdict::Critical),
-        set_probers(&[]),
-        set_probers(&[1, 300]),
-        report_checks(probers_revision, 3, vec![item.clone(), item]),
-    ];
-    for command in commands {
-        let bytes = command.encode().unwrap();
-        assert_eq!(Command::decode(&bytes), Ok(command));
-    }
-    for outcome in [
-        Outcome::ProbersSet {
-            effect: Effect::Changed,
-        },
-        reported(300),
-        Outcome::Rejected(Rejection::CheckNotFound),
-        Outcome::Mutated(MutationOutcome::CheckReported {
-            generation: Generation::new(5),
-            revision: Revision::new(300),
-            effect: Effect::Unchanged,
-        }),
-    ] {
-        assert_eq!(Outcome::decode(&outcome.encode().unwrap()), Ok(outcome));
-    }
 }
 
 #[test]

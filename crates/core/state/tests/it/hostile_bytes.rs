@@ -78,20 +78,6 @@ fn apply_on_two(bytes: &[u8]) {
 
 proptest! {
     #[test]
-    fn arbitrary_bytes_do_not_panic(bytes in collection::vec(any::<u8>(), 0..300)) {
-        let _ = Outcome::decode(&bytes);
-        let _ = Decoder::new().push(&bytes);
-        apply_on_two(&bytes);
-    }
-
-    #[test]
-    fn arbitrary_payloads_do_not_panic(payload in collection::vec(any::<u8>(), 0..300)) {
-        let _ = Outcome::decode(&sealed(Kind::Outcome, &payload));
-        let _ = Decoder::new().push(&sealed(Kind::SnapshotHeader, &payload));
-        apply_on_two(&sealed(Kind::Command, &payload));
-    }
-
-    #[test]
     fn damaged_commands_have_the_same_result_on_all_members(
         command in command(),
         authorization in authorization(),

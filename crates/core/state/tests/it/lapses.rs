@@ -13,7 +13,6 @@ use quorate_state::{Limit, MutationOutcome, Outcome, RegistrationChange, Rejecti
 use crate::samples::{Node, grant_with_remove_after, key, lapse, register_with_lease, web};
 
 pub(super) const LAPSED: Outcome = Outcome::LeasesLapsed { count: 1 };
-pub(super) const REVIVED: Outcome = Outcome::LeasesRevived { count: 1 };
 
 pub(super) fn passed(count: u32) -> Outcome {
     Outcome::TimePassed { count }
@@ -27,16 +26,6 @@ pub(super) fn effective_state(node: &Node, id: &str) -> EffectiveState {
 pub(super) fn is_returned(node: &Node, id: &str) -> bool {
     let instance = node.state.instance(&key(id));
     instance.is_some_and(|instance| Filter::default().matches(&instance, &effective_state(node, id)))
-}
-
-/// The lease of an instance; 0 if it has none.
-pub(super) fn lease_of(node: &Node, id: &str) -> u64 {
-    let instance = node.state.instance(&key(id)).expect("it exists");
-    instance.lease().map_or(0, LeaseId::get)
-}
-
-pub(super) fn generation_of(node: &Node, id: &str) -> u64 {
-    node.state.instance(&key(id)).expect("it exists").generation().get()
 }
 
 /// A node with lease 2 of "pod" and its instance "a". The next command is at revision 4. The TTL is 10 s, and the lease

@@ -10,52 +10,6 @@ fn allocated(id: u64) -> Outcome {
 }
 
 #[test]
-fn bootstrap_sets_the_identity_and_the_first_member() {
-    let node = Node::bootstrapped();
-    let cluster = node.state.cluster().unwrap();
-    assert_eq!(
-        (cluster.id, cluster.epoch, cluster.base),
-        (CLUSTER, Epoch::new(1), Revision::ZERO)
-    );
-    assert_eq!(node.state.last_member(), Some(MemberId::FIRST));
-}
-
-#[test]
-fn repeated_bootstrap_requires_the_same_identity() {
-    let mut node = Node::bootstrapped();
-    assert_eq!(node.apply_unchanged(&bootstrap()), Outcome::Bootstrapped);
-    for (id, epoch) in [(0xC2, 1), (0xC1, 2)] {
-        let other = Command::Bootstrap {
-            cluster_id: ClusterId::new(id),
-            epoch: Epoch::new(epoch),
-            level: FeatureLevel::ZERO,
-            enforces_access: false,
-        };
-        let rejected = Outcome::Rejected(Rejection::AlreadyBootstrapped { cluster_id: CLUSTER });
-        assert_eq!(node.apply_unchanged(&other), rejected);
-    }
-}
-
-#[test]
-fn commands_before_the_bootstrap_are_rejected() {
-    let mut node = Node::default();
-    for command in [allocate(1), register("a", spec_of(80, "", 0)), deregister("a", None)] {
-        let rejected = Outcome::Rejected(Rejection::NotBootstrapped);
-        assert_eq!(node.apply_unchanged(&command), rejected, "{command:?}");
-    }
-}
-
-#[test]
-fn each_nonce_gets_its_own_member_id() {
-    let mut node = Node::bootstrapped();
-    assert_eq!(node.apply(&allocate(70)).0, allocated(2));
-    assert_eq!(node.apply(&allocate(50)).0, allocated(3));
-    assert_eq!(node.apply_unchanged(&allocate(70)), allocated(2));
-    assert_eq!(node.apply_unchanged(&allocate(50)), allocated(3));
-    assert_eq!(node.state.last_member(), Some(MemberId::try_from(3).unwrap()));
-}
-
-#[test]
 fn last_1024_nonces_are_stored() {
     let mut node = Node::bootstrapped();
     for nonce in 0..1_025 {

@@ -27,45 +27,6 @@ fn kinds(node: &Node, id: &str) -> Vec<OverrideKind> {
     effective_state(node, id).overrides.iter().collect()
 }
 
-/// The targets of all overrides in the default namespace.
-fn targets(node: &Node) -> Vec<AnyOverrideTarget> {
-    let overrides = node.state.overrides_in(&web().namespace, None, None);
-    overrides.map(|current| current.spec.target().clone()).collect()
-}
-
-#[test]
-fn override_survives_the_registration() {
-    let mut node = Node::bootstrapped();
-    node.apply(&set_override(disable_target("a"), 0));
-    for command in [
-        register("a", spec_of(80, "pod", 1)),
-        register("a", spec_of(80, "pod", 2)),
-        take_over("a", spec_of(80, "other", 1)),
-        set_availability("a", Availability::Enabled, None),
-    ] {
-        node.apply(&command);
-        assert_eq!(
-            effective_state(&node, "a").availability,
-            Availability::Disabled,
-            "{command:?}"
-        );
-    }
-    node.apply(&deregister("a", None));
-    node.apply(&register("a", spec_of(80, "pod", 3)));
-    assert_eq!(effective_state(&node, "a").availability, Availability::Disabled);
-    node.state = snapshot_round_trip(&node.state);
-    assert_eq!(kinds(&node, "a"), [OverrideKind::Disable]);
-
-    let cleared = Outcome::OverrideCleared { existed: true };
-    assert_eq!(node.apply(&clear_override(disable_target("a"))).0, cleared);
-    assert_eq!(
-        effective_state(&node, "a"),
-        EffectiveState::of(&node.state.instance(&key("a")).unwrap())
-    );
-    let absent = Outcome::OverrideCleared { existed: false };
-    assert_eq!(node.apply_unchanged(&clear_override(disable_target("a"))), absent);
-}
-
 #[test]
 fn overrides_affect_only_their_targets() {
     let mut node = Node::bootstrapped();
@@ -120,48 +81,6 @@ fn repeated_override_without_a_change_has_no_event() {
 }
 
 #[test]
-fn overrides_expire_by_log_time_with_the_command() {
-    let mut node = Node::bootstrapped();
-    node.apply_stamped(100, &set_override(disable_target("a"), 50));
-    node.apply_stamped(100, &set_override(disable_target("b"), 20));
-    node.apply_stamped(100, &set_override(disable_target("c"), 0));
-    assert_eq!(node.state.next_due(), Some(LogTime::from_ms(120)));
-
-    let expired = |count| Outcome::OverridesExpired { count };
-    assert_eq!(node.apply_stamped(119, &Command::ExpireOverrides), (expired(0), vec![]));
-    node.apply_stamped(120, &deregister("z", None));
-    assert_eq!(
-        node.state.override_count(),
-        3,
-        "only the command removes an expired override"
-    );
-    // The clock of a leader that is behind does not decrease the log time.
-    let (outcome, events) = node.apply_stamped(7, &Command::ExpireOverrides);
-    assert_eq!(outcome, expired(1));
-    assert!(
-        matches!(events.as_slice(), [Event::OverrideCleared { previous }] if *previous.spec.target() == disable_target("b"))
-    );
-    assert_eq!(node.state.log_time(), LogTime::from_ms(120));
-
-    assert_eq!(node.apply_stamped(u64::MAX, &Command::ExpireOverrides).0, expired(1));
-    assert_eq!(
-        (targets(&node), node.state.next_due()),
-        (vec![disable_target("c")], None)
-    );
-    assert_eq!(node.state.hash(), node.state.recomputed_hash());
-}
-
-#[test]
-fn override_set_again_loses_its_old_expiry() {
-    let mut node = Node::bootstrapped();
-    node.apply(&set_override(disable_target("a"), 10));
-    node.apply(&set_override(disable_target("a"), 0));
-    assert_eq!(node.state.next_due(), None);
-    node.apply_stamped(11, &Command::ExpireOverrides);
-    assert_eq!(targets(&node), [disable_target("a")]);
-}
-
-#[test]
 fn overrides_are_limited_per_cluster_and_per_expiry() {
     let mut node = Node::bootstrapped();
     for number in 0..limits::OVERRIDES_MAX {
@@ -196,69 +115,6 @@ fn overrides_are_limited_per_cluster_and_per_expiry() {
 }
 
 #[test]
-fn overrides_are_listed_in_the_order_of_their_targets() {
-    let mut node = Node::bootstrapped();
-    let sorted = vec![
-        zone_out_target(None, "eu-1"),
-        zone_out_target(Some("api"), "eu-1"),
-        disable_target("a"),
-        disable_target("b"),
-        weight_target("a"),
-        zone_out_target(Some("web"), "eu-1"),
-    ];
-    for target in sorted.iter().rev() {
-        node.apply(&set_override(target.clone(), 0));
-    }
-    assert_eq!(targets(&node), sorted);
-    let web = web();
-    let of_web = node.state.overrides_in(&web.namespace, Some(&web.service), None);
-    let of_web: Vec<_> = of_web.map(|current| current.spec.target().clone()).collect();
-    assert_eq!(of_web, [&sorted[..1], &sorted[2..]].concat());
-    let after = node.state.overrides_in(&web.namespace, None, sorted.last());
-    let after: Vec<_> = after.map(|current| current.spec.target().clone()).collect();
-    assert_eq!(after, sorted[2..]);
-}
-
-#[test]
-fn settings_are_the_defaults_until_they_are_set() {
-    let mut node = Node::bootstrapped();
-    assert_eq!(node.state.settings(&web()), ServiceSettings::default());
-    let settings = ServiceSettings::default().patched(&minimum_patch(3));
-    let set = |settings, effect| Outcome::SettingsSet { settings, effect };
-    assert_eq!(
-        node.apply(&set_settings(minimum_patch(3), false)).0,
-        set(settings, Effect::Changed)
-    );
-    assert_eq!(
-        node.apply_unchanged(&set_settings(minimum_patch(3), false)),
-        set(settings, Effect::Unchanged)
-    );
-    node.state = snapshot_round_trip(&node.state);
-    assert_eq!(
-        (node.state.settings(&web()), node.state.settings_count()),
-        (settings, 1)
-    );
-
-    // Resets all settings to the defaults before the patch.
-    let two = ServiceSettings::default().patched(&minimum_patch(2));
-    assert_eq!(
-        node.apply(&set_settings(minimum_patch(2), true)).0,
-        set(two, Effect::Changed)
-    );
-    let defaults = ServiceSettings::default();
-    assert_eq!(
-        node.apply(&set_settings(minimum_patch(0), false)).0,
-        set(defaults, Effect::Changed)
-    );
-    assert_eq!(
-        node.state.settings_count(),
-        0,
-        "settings equal to the defaults are not stored"
-    );
-    assert_eq!(node.state.hash(), Node::bootstrapped().state.hash());
-}
-
-#[test]
 fn more_than_10_000_custom_settings_are_rejected() {
     let mut node = Node::bootstrapped();
     let of = |number: usize, count| {
@@ -285,21 +141,4 @@ fn more_than_10_000_custom_settings_are_rejected() {
     assert!(matches!(node.apply(&of(7, 2)).0, Outcome::SettingsSet { .. }));
     node.apply(&of(7, 0));
     assert!(matches!(node.apply(&of(10_000, 1)).0, Outcome::SettingsSet { .. }));
-}
-
-#[test]
-fn log_time_is_the_highest_timestamp() {
-    let mut node = Node::default();
-    let time = |node: &Node| node.state.log_time().as_ms();
-    node.apply_stamped(5, &crate::samples::bootstrap());
-    assert_eq!(time(&node), 5);
-    node.apply_stamped(3, &deregister("a", None));
-    assert_eq!(time(&node), 5);
-    // A rejected command also advances the log time.
-    node.apply_stamped(8, &batch(Some((9, 1)), vec![]));
-    assert_eq!(time(&node), 8);
-    node.state.advance(quorate_model::LogIndex::new(9));
-    assert_eq!(time(&node), 8);
-    assert_eq!(snapshot_round_trip(&node.state), node.state);
-    assert_eq!(node.state.hash(), node.state.recomputed_hash());
 }

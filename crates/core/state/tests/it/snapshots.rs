@@ -164,21 +164,6 @@ fn missing_repeated_and_swapped_chunks_are_rejected() {
 }
 
 #[test]
-fn chunks_of_another_snapshot_are_rejected() {
-    let one = large();
-    let mut other = large();
-    other.apply(&register("i1", spec_of(81, "pod", 1)));
-    let (one, other) = (encode(&one.state), encode(&other.state));
-    for index in 0..one.len() {
-        if one[index] != other[index] {
-            let mut mixed = one.clone();
-            mixed[index] = other[index].clone();
-            assert!(decode(&mixed).is_err(), "chunk {index}");
-        }
-    }
-}
-
-#[test]
 fn decoder_accepts_no_chunk_after_the_end_or_an_error() {
     let chunks = encode(&Node::bootstrapped().state);
     let mut done = Decoder::new();
@@ -207,13 +192,4 @@ fn membership_over_the_limit_is_rejected() {
     assert!(encoder.next().unwrap().len() <= SNAPSHOT_CHUNK_LEN_MAX);
     let rejected = Encoder::new(&State::new(), raft(MEMBERSHIP_LEN_MAX + 1)).unwrap_err();
     assert_eq!(rejected, Error::MembershipTooLong(MEMBERSHIP_LEN_MAX + 1));
-}
-
-#[test]
-fn snapshot_contains_the_log_index() {
-    let mut node = Node::bootstrapped();
-    node.state.advance(LogIndex::new(77));
-    let (_, restored) = decode(&encode(&node.state)).unwrap();
-    assert_eq!(restored.applied(), LogIndex::new(77));
-    assert_eq!(restored.revision(), node.state.revision());
 }

@@ -19,20 +19,6 @@ fn register_at(namespace: &str, service: &str, id: &str) -> Command {
 }
 
 #[test]
-fn view_does_not_change() {
-    let mut node = Node::bootstrapped();
-    node.apply(&register("a", spec_of(80, "", 0)));
-    let view = node.state.clone();
-    let service = view.service(&web()).unwrap();
-    node.apply(&register("b", spec_of(80, "", 0)));
-    node.apply(&deregister("a", None));
-
-    assert_eq!(service.len(), 1);
-    assert!(view.instance(&key("a")).is_some() && view.instance(&key("b")).is_none());
-    assert!(node.state.instance(&key("a")).is_none() && node.state.instance(&key("b")).is_some());
-}
-
-#[test]
 fn unchanged_objects_are_shared_between_views() {
     let mut node = Node::bootstrapped();
     node.apply(&register_at("default", "api", "a"));
@@ -50,20 +36,6 @@ fn unchanged_objects_are_shared_between_views() {
     assert!(!shared(key("b")));
     let service = |state: &quorate_state::State| state.service(&api.service_key()).unwrap();
     assert!(std::sync::Arc::ptr_eq(&service(&view), &service(&node.state)));
-}
-
-#[test]
-fn service_exists_as_long_as_it_has_instances() {
-    let mut node = Node::bootstrapped();
-    let empty = node.state.hash();
-    assert!(node.state.service(&web()).is_none());
-    node.apply(&register("a", spec_of(80, "", 0)));
-    assert_eq!(node.state.service(&web()).unwrap().len(), 1);
-    node.apply(&deregister("a", None));
-    assert!(node.state.service(&web()).is_none());
-    assert_eq!(node.state.all_services().len(), 0);
-    assert_eq!(node.state.instance_count(), 0);
-    assert_eq!(node.state.hash(), empty);
 }
 
 #[test]

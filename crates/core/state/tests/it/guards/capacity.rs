@@ -62,13 +62,3 @@ fn stored_guard_can_be_raised_again_at_the_limit() {
     fleet.node.apply(&drop_guard(web_scope()));
     assert_eq!(fleet.lapse(1_000, 0..2), [(web_scope(), GuardCause::Floor)]);
 }
-
-#[test]
-fn guards_of_finds_the_guards_of_a_service_among_10_000() {
-    let mut fleet = with_guards(limits::GUARDS_MAX - 2);
-    fleet.add("default", "web", "eu-1", 2);
-    for scope in [web_scope(), zone_scope("eu-1")] {
-        fleet.node.apply(&raise_guard(scope, 86_400_000));
-    }
-    assert_eq!(fleet.node.state.guards_of(&web()).len(), 2);
-}

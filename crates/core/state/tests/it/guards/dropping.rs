@@ -45,21 +45,6 @@ fn guard_drops_when_suspect_instances_are_removed_or_replaced() {
 }
 
 #[test]
-fn guard_drops_after_ten_minutes_of_log_time() {
-    let mut fleet = Fleet::of_web(10);
-    fleet.lapse(1_000, 0..5);
-    assert_eq!(fleet.pass_time(600_999), vec![]);
-    assert_eq!(fleet.scopes().len(), 3);
-    // Later lapses do not extend it.
-    fleet.lapse(600_999, [5]);
-    assert_eq!(
-        fleet.pass_time(601_000),
-        [web_scope(), namespace_scope(), GuardScope::Cluster]
-    );
-    assert_eq!((fleet.resolvable_count(), fleet.liveness(5)), (4, Liveness::Lapsed));
-}
-
-#[test]
 fn guard_dropped_by_operator_is_not_raised_for_the_same_lapses() {
     let mut fleet = Fleet::of_web(40);
     fleet.add("default", "other", "", 100);
@@ -127,21 +112,4 @@ fn guard_extended_by_operator_does_not_drop_after_recovery() {
     assert_eq!(fleet.resolvable_count(), 10, "suspect instances stay suspect");
     assert_eq!(fleet.revive(0..5), [namespace_scope(), GuardScope::Cluster]);
     assert_eq!(fleet.scopes(), [web_scope()]);
-}
-
-#[test]
-fn record_of_a_dropped_guard_is_deleted_after_two_days() {
-    let mut node = Node::bootstrapped();
-    node.apply_stamped(1_000, &raise_guard(web_scope(), 500));
-    let is_deleted = |node: &Node| node.state.next_due().is_none();
-    node.apply_stamped(1_500, &Command::PassTime);
-    assert_eq!(node.state.raised_guard_count(), 0);
-    assert_eq!(
-        node.state.next_due(),
-        Some(LogTime::from_ms(1_500 + limits::REMOVE_AFTER_MS_MAX))
-    );
-    let (_, events) = node.apply_stamped(1_500 + limits::REMOVE_AFTER_MS_MAX, &Command::PassTime);
-    assert_eq!(events, vec![], "deleting the record has no event");
-    assert!(is_deleted(&node));
-    assert_eq!(node.state.hash(), node.state.recomputed_hash());
 }

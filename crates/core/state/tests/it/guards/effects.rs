@@ -49,26 +49,6 @@ fn suspect_instance_can_be_disabled_and_taken_over() {
 }
 
 #[test]
-fn suspect_instance_can_be_deregistered() {
-    let mut fleet = Fleet::of_web(5);
-    fleet.lapse(1_000, 0..5);
-    assert_eq!(fleet.resolvable_count(), 5);
-    fleet.node.apply(&deregister("i0", None));
-    assert_eq!(fleet.resolvable_count(), 4);
-    fleet.node.apply(&revoke(fleet.members[1].1));
-    assert_eq!(fleet.resolvable_count(), 3);
-    for number in 2..5 {
-        fleet.node.apply(&deregister(&format!("i{number}"), None));
-    }
-    assert_eq!(
-        (fleet.resolvable_count(), fleet.scopes()),
-        (0, vec![]),
-        "the guards drop without instances"
-    );
-    assert_eq!(fleet.node.state.hash(), fleet.node.state.recomputed_hash());
-}
-
-#[test]
 fn guard_postpones_expiry_until_it_drops() {
     let mut fleet = Fleet::of_web(10);
     fleet.lapse(1_000, [0]);

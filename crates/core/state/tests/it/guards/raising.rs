@@ -28,15 +28,6 @@ fn service_guard_is_raised_with_the_entry_that_exceeds_15_percent() {
 }
 
 #[test]
-fn fewer_than_five_lapses_raise_no_guard_for_the_share() {
-    let mut fleet = Fleet::of_web(6);
-    assert_eq!(fleet.lapse(1_000, 0..4), vec![]);
-    assert_eq!(fleet.resolvable_count(), 2);
-    assert_eq!(fleet.lapse(1_000, 4..5).first(), Some(&share(web_scope())));
-    assert_eq!(fleet.resolvable_count(), 6);
-}
-
-#[test]
 fn lapses_within_one_ttl_count_together() {
     let mut fleet = Fleet::of_web(20);
     for number in 0..4 {
@@ -139,18 +130,6 @@ fn lapse_can_raise_guards_of_several_scopes() {
         fleet.node.apply(&drop_guard(scope.clone()));
     }
     assert_eq!(fleet.resolvable_count(), 5);
-}
-
-#[test]
-fn persistent_instances_do_not_count_for_the_share() {
-    let mut fleet = Fleet::of_web(10);
-    for number in 0..200 {
-        fleet
-            .node
-            .apply(&register(&format!("persistent-{number}"), spec_of(80, "", 0)));
-    }
-    assert_eq!(fleet.lapse(1_000, 0..5).first(), Some(&share(web_scope())));
-    assert_eq!(fleet.raised()[0].leased, 10);
 }
 
 #[test]

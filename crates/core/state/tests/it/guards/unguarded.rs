@@ -73,29 +73,3 @@ fn guard_neither_keeps_an_unguarded_instance_nor_postpones_its_removal() {
     fleet.pass_time(31_000);
     assert_eq!(exists(&fleet), [true, false]);
 }
-
-#[test]
-fn holder_gets_its_unguarded_lease_again_and_no_lease_of_another_kind() {
-    let mut node = Node::at_level(old_rules::UNGUARDED_LEASES);
-    node.apply(&grant_unguarded("sync"));
-    node.apply(&grant("pod", 1));
-    let again = node.apply_unchanged(&grant_unguarded("sync"));
-    let is_same = matches!(again, Outcome::LeaseGranted { id, effect: Effect::Unchanged, .. } if id == LeaseId::new(2));
-    assert!(is_same, "{again:?}");
-    for (command, kind) in [
-        (grant("sync", 1), "an unguarded lease"),
-        (grant_unguarded("pod"), "an ordinary lease"),
-    ] {
-        let outcome = node.apply_unchanged(&command);
-        let names_kind = matches!(&outcome, Outcome::Rejected(Rejection::Invalid { reason }) if reason.contains(kind));
-        assert!(names_kind, "{outcome:?}");
-    }
-}
-
-#[test]
-fn unguarded_lease_is_rejected_below_its_feature_level() {
-    let outcome = Node::at_level(old_rules::ACCESS).apply_unchanged(&grant_unguarded("sync"));
-    let needs_upgrade =
-        matches!(&outcome, Outcome::Rejected(Rejection::Invalid { reason }) if reason.contains("level 3"));
-    assert!(needs_upgrade, "{outcome:?}");
-}

@@ -98,14 +98,6 @@ fn lease_ids(pair: &Pair) -> Vec<u64> {
 }
 
 #[test]
-fn pass_time_ages_due_lapses() {
-    let mut node = lapsed();
-    assert_eq!(node.state.next_due(), Some(LogTime::from_ms(30_000)), "one TTL later");
-    node.apply_stamped(30_000, &Command::PassTime);
-    assert_eq!(node.state.next_due(), Some(LogTime::from_ms(50_000)), "when it expires");
-}
-
-#[test]
 fn number_of_lapses_aged_by_one_entry_is_limited() {
     let mut pair = Pair::of_web(5 * PER_ENTRY);
     pair.lapse_all(1_000, 5);

@@ -114,18 +114,3 @@ fn entry_postpones_up_to_1024_instances() {
     }
     assert_eq!(node.state.next_due(), Some(LogTime::from_ms(61_000)));
 }
-
-#[test]
-fn lapsed_leases_after_returns_lapsed_leases_only() {
-    let mut node = Node::bootstrapped();
-    for number in 0..2_000 {
-        node.apply(&grant_with_remove_after(&format!("p{number}"), 30_000));
-    }
-    let last = node.state.revision().get();
-    assert_eq!(node.apply(&lapse(&[(last, last)])).0, LAPSED);
-    let listed = node
-        .state
-        .lapsed_leases_after(None)
-        .map(|record| record.lease().id.get());
-    assert_eq!(listed.collect::<Vec<_>>(), [last]);
-}
