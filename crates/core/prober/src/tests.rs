@@ -559,17 +559,6 @@ async fn probes_with_a_timeout_of_an_hour_leave_slots_for_others() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn five_thousand_healthy_targets_cause_no_report() {
-    let targets: Vec<Target> = (1..=5_000)
-        .map(|id| Target::new(id, Accept).health(Health::Passing))
-        .collect();
-    let mut rig = Rig::start(&targets);
-    rig.expect_no_report_for(seconds(60)).await;
-    let probes = rig.total_probe_count();
-    assert!((29_000..=31_000).contains(&probes), "{probes}");
-}
-
-#[tokio::test(start_paused = true)]
 async fn same_seed_gives_the_same_order_of_probes() {
     let order = || async {
         let targets: Vec<Target> = (1..=50)

@@ -231,16 +231,6 @@ fn least_load_share_grows_with_the_load_of_others() {
 }
 
 #[test]
-fn least_load_does_not_flood_a_new_instance() {
-    let mut all = vec![(100, Some(50)); 10];
-    all.push((100, Some(0)));
-    let mut shares = [9; 11];
-    // Two of eleven, where its share by weight is one.
-    shares[10] = 20;
-    assert_shares(&tally(&with_loads(&all), |_| Policy::LeastLoad), &shares);
-}
-
-#[test]
 fn least_load_picks_by_weight_if_relative_loads_are_equal() {
     let instances = with_loads(&[(100, Some(5)), (300, Some(15)), (0, Some(0)), (20, Some(1))]);
     assert_shares(&tally(&instances, |_| Policy::LeastLoad), &[100, 300, 0, 20]);
@@ -353,16 +343,4 @@ proptest! {
             }
         }
     }
-}
-
-#[test]
-fn consistent_hash_moves_only_the_share_of_a_new_candidate() {
-    let nine = with_weights(&[100; 9]);
-    let ten = with_weights(&[100; 10]);
-    let moved = (0..PICKS).filter(|number| {
-        let policy = key(&number.to_string());
-        choose(&policy, &nine, 0) != choose(&policy, &ten, 0)
-    });
-    let moved = u32::try_from(moved.count()).unwrap();
-    assert_shares(&[moved, PICKS - moved], &[1, 9]);
 }

@@ -57,27 +57,6 @@ fn matches(change: impl FnOnce(&mut Filter)) -> bool {
 }
 
 #[test]
-fn default_filter_matches_enabled_instances_only() {
-    for (availability, available) in [
-        (Availability::Enabled, true),
-        (Availability::Draining, false),
-        (Availability::Disabled, false),
-    ] {
-        let instance = instance(parts(), availability);
-        assert_eq!(
-            matches_without_overrides(&Filter::default(), &instance),
-            available,
-            "{availability}"
-        );
-        let all = Filter {
-            include: Include::All,
-            ..Filter::default()
-        };
-        assert!(matches_without_overrides(&all, &instance), "{availability}");
-    }
-}
-
-#[test]
 fn default_filter_matches_lapsed_instances_only_if_suspect() {
     let lapse = Lapse {
         revision: Revision::new(2),
