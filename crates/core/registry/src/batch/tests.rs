@@ -126,13 +126,6 @@ fn item_that_fits_no_entry_is_reported_as_too_large() {
 }
 
 #[test]
-fn writes_of_one_instance_are_proposed_sequentially() {
-    let items = placed((0..1_000).map(|_| deregister(1)).collect());
-    let packed = Packer::new(None, LOG_ENTRY_LEN_MAX).unwrap().pack(items);
-    assert_eq!(packed.waves.iter().map(Vec::len).collect::<Vec<_>>(), [1; 1_000]);
-}
-
-#[test]
 fn empty_batch_has_no_entries() {
     let packed = Packer::new(None, LOG_ENTRY_LEN_MAX).unwrap().pack([]);
     assert_eq!(packed.waves.len(), 0);

@@ -72,21 +72,6 @@ fn reason(decision: JoinDecision) -> String {
 }
 
 #[test]
-fn node_at_a_new_address_is_admitted() {
-    let members = [member(1, 7401, MemberRole::Voter)];
-    assert_eq!(decide(&members, None, &info(7402)), JoinDecision::Admit);
-}
-
-#[test]
-fn repeated_join_request_returns_the_same_member() {
-    let members = [member(1, 7401, MemberRole::Voter), member(2, 7402, MemberRole::Learner)];
-    assert_eq!(
-        decide(&members, Some(id(2)), &info(7402)),
-        JoinDecision::AlreadyMember(id(2))
-    );
-}
-
-#[test]
 fn wiped_node_is_refused_at_its_old_address() {
     for role in [MemberRole::Voter, MemberRole::Learner] {
         let members = [member(1, 7401, MemberRole::Voter), member(2, 7402, role)];

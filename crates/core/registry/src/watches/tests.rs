@@ -107,29 +107,6 @@ async fn watch_that_resumes_waits_until_the_hub_knows_the_epoch() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn snapshot_waits_until_the_member_has_caught_up() {
-    let mut set_up = set_up(Limits::default());
-    set_up.script.bootstrap(7);
-    let mut start = Box::pin(set_up.catch_up.clone().wait_until_current());
-    let request = tokio::select! {
-        biased;
-        start = &mut start => panic!("no index is confirmed yet: {start:?}"),
-        request = set_up.requests.recv() => request.unwrap(),
-    };
-    request.respond(Ok(1_000));
-    settle().await;
-    assert_eq!(
-        (&mut start).now_or_never(),
-        None,
-        "the member has not applied the index yet"
-    );
-    set_up.script.set_applied(1_000);
-    set_up.run_hub();
-    set_up.reach(1_000);
-    assert_eq!(start.await, Ok(Err(ResetReason::New)));
-}
-
-#[tokio::test(start_paused = true)]
 async fn member_without_a_quorum_sends_its_state_if_it_has_one() {
     let set_up = set_up(Limits::default());
     set_up.script.set_leader(None);

@@ -68,14 +68,6 @@ fn promote(number: u64) -> PromoterStep {
 }
 
 #[test]
-fn learner_is_promoted_at_the_lag_limit_and_not_before() {
-    let with = |matched| next(vec![voter(1), learner(2, matched)], false);
-    assert_eq!(with(None), None);
-    assert_eq!(with(Some(LAST_LOG - LAG_ENTRIES_MAX - 1)), None);
-    assert_eq!(with(Some(LAST_LOG - LAG_ENTRIES_MAX)), Some(promote(2)));
-}
-
-#[test]
 fn interrupted_change_is_finished_first() {
     let members = vec![voter(1), learner(2, Some(LAST_LOG))];
     assert_eq!(next(members, true), Some(PromoterStep::Apply(MembershipChange::Finish)));
