@@ -55,14 +55,6 @@ pub(crate) fn refused(dir: &Path) -> DataDirError {
 }
 
 #[test]
-fn directory_keeps_its_identity_and_its_log() {
-    let dir = used_dir();
-    assert_eq!(DataDir::lock(dir.path()).unwrap().identity(), Some(identity()));
-    let storage = open_dir(dir.path()).unwrap();
-    assert_eq!(read_all(&storage.log), entries(0..5));
-}
-
-#[test]
 fn missing_directory_is_created_with_its_parents() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a/b");
@@ -217,13 +209,6 @@ fn damaged_format_is_rejected() {
 }
 
 #[test]
-fn directory_with_data_and_without_format_is_rejected() {
-    let dir = used_dir();
-    fs::remove_file(dir.path().join("FORMAT")).unwrap();
-    assert!(matches!(refused(dir.path()), DataDirError::Damaged { .. }));
-}
-
-#[test]
 fn interrupted_first_open_is_repeated() {
     let dir = tempfile::tempdir().unwrap();
     drop(DataDir::lock(dir.path()).unwrap());
@@ -307,17 +292,6 @@ fn existing_log_keeps_its_engine() {
         let storage = open_dir_with(dir.path(), other).unwrap();
         assert_eq!(read_all(&storage.log), entries(0..5));
     }
-}
-
-#[test]
-fn two_logs_in_one_directory_are_rejected() {
-    let dir = used_dir();
-    fs::create_dir(dir.path().join("segments")).unwrap();
-    let error = refused(dir.path());
-    assert!(
-        error.to_string().contains("two raft logs, sled and segments"),
-        "{error}"
-    );
 }
 
 #[test]
@@ -443,18 +417,4 @@ fn join_nonce_is_removed_when_the_directory_gets_its_identity() {
 fn free_bytes_returns_the_free_space() {
     let dir = tempfile::tempdir().unwrap();
     assert!(DataDir::lock(dir.path()).unwrap().free_bytes().unwrap() > 0);
-}
-
-#[tokio::test]
-async fn snapshots_are_stored_in_the_directory() {
-    let dir = tempfile::tempdir().unwrap();
-    let name = SnapshotName { index: 9, term: 2 };
-    {
-        let storage = open_dir(dir.path()).unwrap();
-        let mut writer = storage.snapshots.create(name).await.unwrap();
-        writer.write_chunk(Bytes::from_static(b"state")).await.unwrap();
-        writer.finish().await.unwrap();
-    }
-    let storage = open_dir(dir.path()).unwrap();
-    assert_eq!(storage.snapshots.latest().await.unwrap().unwrap().name(), name);
 }

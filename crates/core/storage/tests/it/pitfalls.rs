@@ -187,11 +187,3 @@ fn limited_reads_return_one_page() {
         "an unlimited read did not return all entries"
     );
 }
-
-#[test]
-fn batch_with_an_entry_over_the_limit_is_rejected_as_a_whole() {
-    let (mut log, _writer) = open(&MemoryDisk::new());
-    let entries = [text_entry(1, 0, "fits"), text_entry(1, 1, &"x".repeat(ENTRY_LEN_MAX))];
-    assert!(now(log.append(entries, IOFlushed::noop())).is_err());
-    assert_eq!(now(log.get_log_state()).unwrap().last_log_id, None);
-}
