@@ -128,9 +128,9 @@ unpack_consul() {
     fi
 }
 
-# Builds the binary, the examples, all tests and the benchmarks. .ci/compile queues the checks of each crate.
+# build OPTION…: builds the binary, the examples and the tests. .ci/compile queues the checks of each crate.
 build() {
-    cargo build --profile test --workspace --all-targets --locked --keep-going
+    cargo build --workspace --all-targets --locked --keep-going "$@"
 }
 
 # run_tests COMMAND…: runs the command, and saves its output for the summary.

@@ -1,11 +1,17 @@
 //! Programs that know nothing of Quorate: `run`, `agent` and `watch --exec`, with real processes.
 
+#[cfg(feature = "long")]
 mod denial;
 mod directory;
+#[cfg(feature = "long")]
 mod exec;
+#[cfg(feature = "long")]
 mod host;
+#[cfg(feature = "long")]
 mod nginx;
+#[cfg(feature = "long")]
 mod pause;
+#[cfg(feature = "long")]
 mod revival;
 mod run;
 

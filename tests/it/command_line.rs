@@ -1,8 +1,11 @@
 //! Every command of the CLI against a real cluster: output and exit code.
 
+#[cfg(feature = "long")]
 mod bench_load;
 mod bench_watch;
+#[cfg(feature = "long")]
 mod dev;
+#[cfg(feature = "long")]
 mod typed_input;
 
 use std::time::Duration;
@@ -11,8 +14,10 @@ use quorate_tests::{Cluster, ensure, eventually, run};
 use serde_json::Value;
 
 mod contexts;
+#[cfg(feature = "long")]
 mod copies;
 mod hosts;
+#[cfg(feature = "long")]
 mod status;
 mod watch;
 mod xds;

@@ -1,27 +1,43 @@
 //! The Consul API of real members.
 
 mod blocking;
+#[cfg(feature = "long")]
 mod checks;
 pub(crate) mod comparison;
+#[cfg(feature = "long")]
 mod current_fields;
+#[cfg(feature = "long")]
 mod discovery_programs;
+#[cfg(feature = "long")]
 mod entries;
+#[cfg(feature = "long")]
 mod hosts;
 mod keys;
+#[cfg(feature = "long")]
 mod large;
+#[cfg(feature = "long")]
 mod large_changes;
+#[cfg(feature = "long")]
 pub(crate) mod lists;
+#[cfg(feature = "long")]
 mod malformed;
 mod observer;
+#[cfg(feature = "long")]
 mod orders;
+#[cfg(feature = "long")]
 mod programs;
+#[cfg(feature = "long")]
 mod queries;
+#[cfg(feature = "long")]
 mod races;
+#[cfg(feature = "long")]
 mod recognized_errors;
+#[cfg(feature = "long")]
 mod renames;
 mod script;
 mod services;
 pub(crate) mod sessions;
+#[cfg(feature = "long")]
 mod transactions;
 
 use std::{env, fmt::Display, net::SocketAddr, path::PathBuf};

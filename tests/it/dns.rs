@@ -1,9 +1,9 @@
 //! The DNS server of real members, with queries over real sockets.
 
+#[cfg(feature = "long")]
 mod connections;
-mod floods;
+#[cfg(feature = "long")]
 mod lag;
-mod pauses;
 pub(crate) mod resolvers;
 mod rules;
 
@@ -270,8 +270,9 @@ async fn long_responses_are_truncated_over_udp_and_complete_over_tcp() {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: dns"]
+#[ignore = "long: clients"]
 async fn malformed_messages_do_not_affect_other_queries() {
     let cluster = start(1, "").await;
     let dns = DnsClient::of(&cluster, 1);

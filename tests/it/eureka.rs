@@ -1,8 +1,12 @@
 //! The Eureka API of real members.
 
+#[cfg(feature = "long")]
 mod bad_input;
+#[cfg(feature = "long")]
 mod members;
+#[cfg(feature = "long")]
 mod other_apis;
+#[cfg(feature = "long")]
 mod programs;
 mod reads;
 mod writes;

@@ -11,7 +11,7 @@ use recipe::Recipe;
 macro_rules! frameworks {
     ($($name:ident: $page:literal, $heading:literal;)+) => {$(
         #[tokio::test]
-        #[ignore = "long: frameworks"]
+        #[ignore = "long: clients"]
         async fn $name() {
             deploy(stringify!($name), &Recipe::read($page, $heading)).await;
         }

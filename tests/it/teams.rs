@@ -8,14 +8,12 @@
 mod connection;
 mod costly_writes;
 mod discovery;
-mod eureka_deltas;
 mod floods;
 mod lapses;
 mod member;
 mod neighbour;
 mod stored;
 mod streams;
-mod zone_overrides;
 
 use std::{cell::Cell, env, fs, net::SocketAddr};
 
@@ -248,8 +246,9 @@ async fn exhaust_limits(site: &Site, neighbour: &Neighbour) {
     neighbour.operate().await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: teams"]
+#[ignore = "long: limits"]
 async fn neighbour_has_no_failure_while_a_team_exhausts_each_shared_limit() {
     for phase in PHASES {
         if phase != "hosts" && is_selected(phase) {
@@ -259,8 +258,9 @@ async fn neighbour_has_no_failure_while_a_team_exhausts_each_shared_limit() {
 }
 
 /// This phase needs a network of its own, in which the test is the name server.
+#[cfg(feature = "long")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: teams"]
+#[ignore = "long: limits"]
 async fn neighbour_has_no_failure_beside_silent_host_names() {
     if is_selected("hosts") && is_isolated_as("teams::neighbour_has_no_failure_beside_silent_host_names", &[]).await {
         Box::pin(run("hosts")).await;

@@ -6,10 +6,13 @@
 mod case;
 mod export;
 mod governance;
+#[cfg(feature = "long")]
 mod nodes;
 mod operator;
 mod readers;
+#[cfg(feature = "long")]
 mod rolling;
+#[cfg(feature = "long")]
 mod week;
 mod writers;
 
@@ -98,8 +101,9 @@ async fn all_apis_agree_on_random_cases() {
     Sites::start(&shuffled_cases()[..60]).await.expect_in_all_apis().await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: sync"]
+#[ignore = "long: deployment"]
 async fn all_apis_and_the_export_agree_on_all_cases() {
     let Some(mut export) = Export::start().await else {
         return;
@@ -114,8 +118,9 @@ async fn all_apis_and_the_export_agree_on_all_cases() {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: upgrades"]
+#[ignore = "long: clusters"]
 async fn released_clients_get_the_same_instances() {
     let Some(release) = Release::last() else { return };
     let cases = shuffled_cases();
@@ -137,8 +142,9 @@ async fn released_clients_get_the_same_instances() {
         .await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn blocking_list_of_consul_changes_its_unit_while_the_agent_shows_the_registration() {
     let cluster = eureka::start(1).await;
     let (api, native) = (consul::api(&cluster, 1), HttpApi::of(cluster.member(1)));
@@ -161,8 +167,9 @@ async fn blocking_list_of_consul_changes_its_unit_while_the_agent_shows_the_regi
     );
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn picks_and_prometheus_leave_out_an_instance_without_a_port() {
     let cluster = eureka::start(1).await;
     for (name, port, pick_code) in [("bare", 0, 3), ("web", 80, 0)] {

@@ -1,8 +1,11 @@
 //! The xDS protocol, with a client that can stall and reject. `programs` has the real clients.
 
 pub(crate) mod client;
+#[cfg(feature = "long")]
 mod host_names;
+#[cfg(feature = "long")]
 mod outage;
+#[cfg(feature = "long")]
 pub(crate) mod programs;
 
 use envoy_types::pb::{
@@ -110,8 +113,9 @@ async fn localities_have_equal_weights_and_priorities_without_gaps() {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn cluster_has_no_limit_of_requests_and_ejects_only_in_proxies() {
     let cluster = Cluster::start(1).await;
     let mut java = node("a", &[]);
@@ -137,8 +141,9 @@ async fn cluster_has_no_limit_of_requests_and_ejects_only_in_proxies() {
     assert_eq!(limits.filter(|limit| limit.unwrap().value > 1 << 30).count(), 8);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn localities_of_grpc_stay_in_the_list_when_their_instances_leave() {
     let cluster = Cluster::start(1).await;
     let api = HttpApi::of(cluster.member(1));
@@ -169,8 +174,9 @@ async fn localities_of_grpc_stay_in_the_list_when_their_instances_leave() {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn instance_keeps_its_locality_in_grpc_when_a_heavier_instance_leaves_and_the_stream_changes() {
     let cluster = Cluster::start(1).await;
     let (api, mut client) = (HttpApi::of(cluster.member(1)), node("a", &[]));
@@ -288,8 +294,9 @@ async fn wildcard_has_the_services_of_its_patterns_and_keeps_emptied_ones() {
     assert_eq!(update.removed, ["a2"]);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn member_behind_the_version_of_a_client_sends_nothing_unless_the_leader_confirms_its_state() {
     let cluster = Cluster::start(2).await;
     let header = cluster.member(1).status().await.unwrap().header;
@@ -307,8 +314,9 @@ async fn member_behind_the_version_of_a_client_sends_nothing_unless_the_leader_c
     assert_eq!(known.unwrap().ports(), ["web"]);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn malformed_and_oversized_requests_get_an_error_that_names_the_problem() {
     let cluster = Cluster::start(1).await;
     let (member, text) = (cluster.member(1), |text: &str| Kind::StringValue(text.to_owned()));

@@ -42,6 +42,7 @@ mod run_results;
 pub mod secure;
 mod tools;
 mod tracer;
+pub mod tree;
 mod values;
 mod volume;
 mod wall_clock;

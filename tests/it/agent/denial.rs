@@ -116,7 +116,7 @@ impl Guarded {
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn service_is_critical_while_its_token_is_revoked_expired_or_narrower() {
     let guarded = Guarded::start().await;
     let first = guarded.issue("wide", 0).await;
@@ -141,7 +141,7 @@ async fn service_is_critical_while_its_token_is_revoked_expired_or_narrower() {
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn silent_agent_stays_suspect_after_a_rotation_until_it_restarts_with_a_revoked_token() {
     let guarded = Guarded::start().await;
     let first = guarded.issue("wide", 0).await;
@@ -164,7 +164,7 @@ async fn silent_agent_stays_suspect_after_a_rotation_until_it_restarts_with_a_re
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn agent_that_stops_with_a_revoked_token_leaves_a_lease_that_only_a_registrant_revives() {
     let guarded = Guarded::start().await;
     let token = guarded.issue("wide", 0).await;
@@ -184,7 +184,7 @@ async fn agent_that_stops_with_a_revoked_token_leaves_a_lease_that_only_a_regist
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn run_without_checks_that_stops_with_a_revoked_token_leaves_no_suspect_instance() {
     let guarded = Guarded::start().await;
     let token = guarded.issue("wide", 0).await;
@@ -203,7 +203,7 @@ async fn run_without_checks_that_stops_with_a_revoked_token_leaves_no_suspect_in
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn check_of_a_session_is_critical_after_its_token_is_revoked() {
     let guarded = Guarded::start().await;
     let token = guarded.issue("wide", 0).await;
@@ -231,7 +231,7 @@ async fn check_of_a_session_is_critical_after_its_token_is_revoked() {
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn agent_without_its_secret_keeps_the_lease_and_removes_a_deleted_service() {
     let cluster = Cluster::start(1).await;
     let (directory, stored) = (new_directory(&cluster, "services"), cluster.files().join("agent-state"));
@@ -269,7 +269,7 @@ async fn agent_without_its_secret_keeps_the_lease_and_removes_a_deleted_service(
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn only_the_stored_secret_proves_a_denial_and_not_the_machine_id_or_incarnation() {
     let guarded = Guarded::start().await;
     guarded.issue("wide", 0).await;
@@ -297,7 +297,7 @@ async fn only_the_stored_secret_proves_a_denial_and_not_the_machine_id_or_incarn
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn guard_keeps_no_service_that_was_deleted_during_a_return_to_an_earlier_lease() {
     let guarded = Guarded::start().await;
     let directory = guarded.cluster.files().join("services");
@@ -317,7 +317,7 @@ async fn guard_keeps_no_service_that_was_deleted_during_a_return_to_an_earlier_l
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn hash_that_no_secret_can_have_is_refused() {
     let cluster = Cluster::start(1).await;
     let request = pb::GrantLeaseRequest {
@@ -333,7 +333,7 @@ async fn hash_that_no_secret_can_have_is_refused() {
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn agent_in_a_read_only_cluster_reports_results_and_withdraws_outdated_instances() {
     let cluster = Cluster::start(1).await;
     let directory = new_directory(&cluster, "services");

@@ -90,8 +90,9 @@ async fn removed(cluster: &Cluster, mut watcher: Watcher) -> BTreeSet<String> {
     removed
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn script_in_a_file_that_others_can_write_is_refused_with_the_reason() {
     let cluster = Cluster::start(1).await;
     let directory = new_directory(&cluster, "services");
@@ -153,8 +154,9 @@ async fn restart_keeps_drains_and_removes_deleted_services() {
     assert_eq!(removed(&cluster, watcher).await, ["deleted".to_owned()].into());
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn results_are_written_only_when_they_change_and_lost_instances_return() {
     let cluster = Cluster::start(1).await;
     let directory = new_directory(&cluster, "services");
@@ -179,8 +181,9 @@ async fn results_are_written_only_when_they_change_and_lost_instances_return() {
     wait_for_states(&cluster, &["web critical enabled"]).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn lapsed_instance_does_not_return_with_its_old_result() {
     let cluster = Cluster::start(1).await;
     let directory = new_directory(&cluster, "services");
@@ -204,8 +207,9 @@ async fn lapsed_instance_does_not_return_with_its_old_result() {
     wait_for_states(&cluster, &["web passing enabled"]).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn five_hundred_services_are_checked_beside_bad_scripts_and_survive_a_restart() {
     let cluster = Cluster::start(3).await;
     let directory = new_directory(&cluster, "services");
@@ -251,8 +255,9 @@ async fn five_hundred_services_are_checked_beside_bad_scripts_and_survive_a_rest
     stop(second).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn restored_cluster_gets_the_current_services_and_results() {
     let old = Cluster::start(1).await;
     let directory = new_directory(&old, "services");
@@ -282,8 +287,9 @@ async fn restored_cluster_gets_the_current_services_and_results() {
     wait_for_states(&new, &expected).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn service_that_the_role_has_lost_is_critical_without_the_others_under_a_guard() {
     let cluster = Cluster::start(1).await;
     let admin = enforce(&cluster).await;
@@ -342,8 +348,9 @@ async fn service_that_the_role_has_lost_is_critical_without_the_others_under_a_g
     .await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn deleted_service_on_a_later_lease_does_not_return() {
     let cluster = Cluster::start(1).await;
     let directory = new_directory(&cluster, "services");
@@ -371,8 +378,9 @@ async fn deleted_service_on_a_later_lease_does_not_return() {
     wait_for_count(257).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn broken_file_keeps_the_last_valid_version_and_admits_no_service_without_its_check() {
     let cluster = Cluster::start(1).await;
     let directory = new_directory(&cluster, "services");
@@ -392,8 +400,9 @@ async fn broken_file_keeps_the_last_valid_version_and_admits_no_service_without_
     wait_for_states(&cluster, &["a passing enabled", "b critical enabled"]).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn instance_is_unchanged_by_a_second_agent_and_a_restart_and_leaves_at_a_stop() {
     let cluster = Cluster::start(1).await;
     let directory = new_directory(&cluster, "services");
@@ -417,8 +426,9 @@ async fn instance_is_unchanged_by_a_second_agent_and_a_restart_and_leaves_at_a_s
     assert_eq!(states(&cluster).await.unwrap(), [""; 0]);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn stop_fails_while_an_instance_of_an_earlier_address_stays() {
     let cluster = Cluster::start(1).await;
     let directory = new_directory(&cluster, "services");
@@ -437,8 +447,9 @@ async fn stop_fails_while_an_instance_of_an_earlier_address_stays() {
     assert_eq!(second.wait_for_exit(SETTLED_WITHIN).await.code(), Some(1));
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn refused_endpoint_is_critical_after_a_restart_until_the_definition_is_reverted() {
     let cluster = Cluster::start(1).await;
     let directory = new_directory(&cluster, "services");
@@ -461,8 +472,9 @@ async fn refused_endpoint_is_critical_after_a_restart_until_the_definition_is_re
     wait_for_states(&cluster, &["a passing enabled", "b passing enabled"]).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn refused_check_decides_the_health_if_it_is_renamed_or_new() {
     let cluster = Cluster::start(1).await;
     let directory = new_directory(&cluster, "services");
@@ -490,8 +502,9 @@ async fn refused_check_decides_the_health_if_it_is_renamed_or_new() {
     wait_for_states(&cluster, &["a passing enabled", "b passing enabled"]).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn agent_works_while_nobody_reads_its_messages() {
     let cluster = Cluster::start(1).await;
     let directory = new_directory(&cluster, "services");

@@ -15,7 +15,7 @@ fn ids(input: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn changes_during_a_run_are_combined_and_acknowledged_after_a_success() {
     let cluster = Cluster::start(1).await;
     let gate = cluster.files().join("gate");
@@ -44,7 +44,7 @@ async fn changes_during_a_run_are_combined_and_acknowledged_after_a_success() {
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn hanging_command_is_killed_and_one_that_reads_nothing_succeeds() {
     let cluster = Cluster::start(1).await;
     // More input than a pipe holds.

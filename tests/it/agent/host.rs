@@ -71,7 +71,7 @@ async fn wait_for_instance(service: &str, words: &[&str]) {
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn instances_follow_a_new_address_and_stay_drained() {
     if !is_isolated("instances_follow_a_new_address_and_stay_drained").await {
         return;
@@ -135,7 +135,7 @@ async fn agent_on_an_interface(files: &Path) -> [Process; 2] {
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn address_is_replaced_while_its_link_is_down() {
     if !is_isolated("address_is_replaced_while_its_link_is_down").await {
         return;
@@ -155,7 +155,7 @@ async fn address_is_replaced_while_its_link_is_down() {
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn address_that_returns_as_a_secondary_one_is_renewed_again() {
     if !is_isolated("address_that_returns_as_a_secondary_one_is_renewed_again").await {
         return;
@@ -172,7 +172,7 @@ async fn address_that_returns_as_a_secondary_one_is_renewed_again() {
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn second_agent_is_refused_at_another_mount_of_the_directory() {
     if !is_isolated("second_agent_is_refused_at_another_mount_of_the_directory").await {
         return;
@@ -190,7 +190,7 @@ async fn second_agent_is_refused_at_another_mount_of_the_directory() {
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn lost_address_does_not_return_after_a_lapse() {
     if !is_isolated("lost_address_does_not_return_after_a_lapse").await {
         return;
@@ -220,7 +220,7 @@ async fn lost_address_does_not_return_after_a_lapse() {
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn guard_keeps_the_instances_of_a_silent_host_whose_clone_has_another_machine_id() {
     if !is_isolated("guard_keeps_the_instances_of_a_silent_host_whose_clone_has_another_machine_id").await {
         return;
@@ -247,7 +247,7 @@ async fn guard_keeps_the_instances_of_a_silent_host_whose_clone_has_another_mach
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn read_only_mount_protects_only_the_files_of_a_projected_volume() {
     if !is_isolated("read_only_mount_protects_only_the_files_of_a_projected_volume").await {
         return;
@@ -284,7 +284,7 @@ async fn read_only_mount_protects_only_the_files_of_a_projected_volume() {
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn guard_does_not_keep_the_lost_address_of_a_wrapper() {
     if !is_isolated("guard_does_not_keep_the_lost_address_of_a_wrapper").await {
         return;
@@ -311,7 +311,7 @@ async fn guard_does_not_keep_the_lost_address_of_a_wrapper() {
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn loopback_address_is_replaced_when_the_network_starts() {
     if !is_isolated("loopback_address_is_replaced_when_the_network_starts").await {
         return;
@@ -333,7 +333,7 @@ async fn loopback_address_is_replaced_when_the_network_starts() {
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn loopback_endpoint_does_not_hide_the_route_to_another_member() {
     if !is_isolated("loopback_endpoint_does_not_hide_the_route_to_another_member").await {
         return;
@@ -351,7 +351,7 @@ async fn loopback_endpoint_does_not_hide_the_route_to_another_member() {
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn distant_agent_takes_over_many_ids_without_a_round_trip_for_each() {
     if !is_isolated("distant_agent_takes_over_many_ids_without_a_round_trip_for_each").await {
         return;
@@ -379,7 +379,7 @@ async fn distant_agent_takes_over_many_ids_without_a_round_trip_for_each() {
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn guard_does_not_keep_the_ids_of_a_former_host_name() {
     if !is_isolated("guard_does_not_keep_the_ids_of_a_former_host_name").await {
         return;

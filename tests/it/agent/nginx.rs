@@ -21,7 +21,7 @@ use tokio::{
 };
 
 use super::{new_directory, start, write};
-use crate::architecture::tree;
+use quorate_tests::tree;
 
 const PORTS: [u16; 3] = [8_081, 8_082, 8_083];
 const CLIENTS: usize = 4;
@@ -156,7 +156,7 @@ async fn wait_for_body(address: SocketAddr, expected: &str) {
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn rolling_restart_behind_nginx_fails_no_request() {
     if let Some(problem) = missing(&["nginx", "jq", "pgrep", "python3"]) {
         return skip(&problem);
@@ -219,7 +219,7 @@ fn start_restart_loop(cluster: &Cluster, restarted: &Path) -> Process {
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn loop_of_the_manual_waits_for_the_minimum_and_restarts_ten_instances_without_a_failed_request() {
     if let Some(problem) = missing(&["nginx", "jq", "pgrep", "python3", "bash"]) {
         return skip(&problem);

@@ -13,13 +13,13 @@ use super::{
 };
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn drain_and_disable_outlast_a_pause_of_the_wrapper_and_of_the_rust_client() {
     pause(false).await;
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn drain_and_disable_outlast_a_pause_in_which_another_caller_takes_the_incarnations() {
     pause(true).await;
 }
@@ -65,7 +65,7 @@ async fn pause(takes_incarnations: bool) {
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn agent_does_not_use_a_foreign_lease_with_its_incarnation_and_another_ttl() {
     let cluster = Cluster::start(1).await;
     let directory = new_directory(&cluster, "services");

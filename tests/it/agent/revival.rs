@@ -63,7 +63,7 @@ impl Host {
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn former_port_does_not_return() {
     for (before, after) in [("", ""), (QUICK, &format!("{QUICK}\n{SLOW}"))] {
         let (host, first) = Host::start(before).await;
@@ -75,7 +75,7 @@ async fn former_port_does_not_return() {
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn instance_does_not_return_before_its_first_check_has_run() {
     let (host, first) = Host::start("").await;
     host.let_lapse(first).await;
@@ -84,7 +84,7 @@ async fn instance_does_not_return_before_its_first_check_has_run() {
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn ttl_check_needs_a_new_report() {
     let (host, first) = Host::start(r#"check { ttl = "1h" }"#).await;
     let id = format!("--id={}", instances(&host.cluster).await.unwrap()[0].key().id);
@@ -96,7 +96,7 @@ async fn ttl_check_needs_a_new_report() {
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn former_port_is_critical_while_the_new_check_has_no_result() {
     for restarts in [false, true] {
         let (host, mut running) = Host::start(QUICK).await;
@@ -112,7 +112,7 @@ async fn former_port_is_critical_while_the_new_check_has_no_result() {
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn failed_check_does_not_wait_for_the_first_result_of_another_one() {
     let (host, _running) = Host::start(QUICK).await;
     host.define(
@@ -124,7 +124,7 @@ async fn failed_check_does_not_wait_for_the_first_result_of_another_one() {
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn new_port_does_not_inherit_the_result_of_an_undecided_check() {
     let undecided = HANGING.replace("hanging", "slow");
     let (host, running) = Host::start(&format!("{QUICK}\n{SLOW}")).await;

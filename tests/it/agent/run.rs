@@ -1,5 +1,6 @@
 //! `quorate run`. The commands are shell scripts, and the tests listen on their ports for them.
 
+#[cfg(feature = "long")]
 mod transparency;
 
 use std::{net::TcpListener, os::unix::process::ExitStatusExt as _, process::Stdio};
@@ -68,8 +69,9 @@ async fn stop_signal_reaches_the_command_after_watchers_have_seen_the_drain() {
     assert_eq!(states(&cluster).await.unwrap(), [""; 0]);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn command_that_goes_to_the_background_is_ended_with_a_message() {
     let (cluster, host) = (Cluster::start(1).await, Loopback::claim());
     let (wrapper, daemon) = wrap(&cluster, &host, "web", "", "sleep 600 & echo $!").await;
@@ -77,8 +79,9 @@ async fn command_that_goes_to_the_background_is_ended_with_a_message() {
     wait_for_end(&daemon).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn unconfirmed_drain_names_the_watcher() {
     let (cluster, host) = (Cluster::start(1).await, Loopback::claim());
     let (mut wrapper, _) = wrap(&cluster, &host, "web", "--stop-delay=0 --wait-timeout=300ms", SERVER).await;
@@ -95,8 +98,9 @@ async fn unconfirmed_drain_names_the_watcher() {
     wait_for_log(&wrapper, " at member 1: ").await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn second_signal_skips_the_delay_and_the_wrapper_ends_like_its_command() {
     let (cluster, host) = (Cluster::start(1).await, Loopback::claim());
     let (mut wrapper, _) = wrap(&cluster, &host, "web", "--stop-delay=1h", "echo; exec sleep 600").await;
@@ -119,8 +123,9 @@ async fn second_signal_skips_the_delay_and_the_wrapper_ends_like_its_command() {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn crashed_command_is_deregistered_without_waiting_for_its_ttl() {
     let (cluster, host) = (Cluster::start(1).await, Loopback::claim());
     let script = "sleep 600 & echo $$ $!; wait";
@@ -136,8 +141,9 @@ async fn crashed_command_is_deregistered_without_waiting_for_its_ttl() {
     wait_for_end(child).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn killed_wrapper_leaves_no_command_and_its_successor_is_enabled() {
     let (cluster, host) = (Cluster::start(1).await, Loopback::claim());
     let stubborn = "trap '' TERM; setsid sleep 600 & echo $$ $!; wait";
@@ -156,8 +162,9 @@ async fn killed_wrapper_leaves_no_command_and_its_successor_is_enabled() {
     wait_for_states(&cluster, ENABLED).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn command_runs_while_the_registry_is_down_or_the_id_is_taken() {
     let (cluster, host) = (Cluster::start(1).await, Loopback::claim());
     let taken = "register web --id=one --address=10.0.0.1 --port=1 --owner=other";
@@ -173,8 +180,9 @@ async fn command_runs_while_the_registry_is_down_or_the_id_is_taken() {
     wait_for_states(&cluster, ENABLED).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn command_stops_although_the_registry_hangs() {
     let (cluster, host) = (Cluster::start(1).await, Loopback::claim());
     let (mut wrapper, _) = wrap(&cluster, &host, "web", "--wait-timeout=5m --timeout=5m", SERVER).await;
@@ -186,8 +194,9 @@ async fn command_stops_although_the_registry_hangs() {
     assert!(wrapper.log().contains("cannot drain"), "{}", wrapper.log());
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn port_of_an_earlier_process_does_not_count_as_ready() {
     let (cluster, host) = (Cluster::start(1).await, Loopback::claim());
     let earlier = listen(&host);
@@ -199,8 +208,9 @@ async fn port_of_an_earlier_process_does_not_count_as_ready() {
     wait_for_states(&cluster, ENABLED).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn command_has_the_terminal_and_gets_each_interrupt_once() {
     if let Some(problem) = missing(&["script"]) {
         return skip(&problem);
@@ -258,8 +268,9 @@ async fn command_has_the_terminal_and_gets_each_interrupt_once() {
     assert_eq!(terminal.wait().await.unwrap().code(), Some(143));
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn stopping_command_is_drained_after_an_outage_and_after_an_enable() {
     let (cluster, host) = (Cluster::start(1).await, Loopback::claim());
     let script = SERVER.replace("; exit 7", "");
@@ -277,8 +288,9 @@ async fn stopping_command_is_drained_after_an_outage_and_after_an_enable() {
     wait_for_states(&cluster, DRAINING).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn instance_that_is_enabled_during_the_stop_delay_is_drained_again() {
     let (cluster, host) = (Cluster::start(1).await, Loopback::claim());
     let (mut wrapper, _) = wrap(&cluster, &host, "web", "--stop-delay=10m", SERVER).await;
@@ -295,8 +307,9 @@ async fn instance_that_is_enabled_during_the_stop_delay_is_drained_again() {
     assert!(!wrapper.output().contains("stop"), "{}", wrapper.output());
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn wrapper_ends_leftovers_and_exits_while_its_stderr_is_full() {
     let mut command = tokio::process::Command::new(binary_under_test());
     let endpoints = format!("--endpoints={}", Loopback::claim().port(1));

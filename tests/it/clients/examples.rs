@@ -79,19 +79,19 @@ async fn check_service(interpreter: &str, program: &str) {
 }
 
 #[tokio::test]
-#[ignore = "long: foreign"]
+#[ignore = "long: clients"]
 async fn python_service_is_registered_while_it_runs() {
     check_service("python3", "service.py").await;
 }
 
 #[tokio::test]
-#[ignore = "long: foreign"]
+#[ignore = "long: clients"]
 async fn node_service_is_registered_while_it_runs() {
     check_service("node", "service.mjs").await;
 }
 
 #[tokio::test]
-#[ignore = "long: foreign"]
+#[ignore = "long: clients"]
 async fn shell_service_is_registered_while_it_runs() {
     if Command::new("curl").arg("--version").output().await.is_err() {
         return skip("curl is not installed");
@@ -100,7 +100,7 @@ async fn shell_service_is_registered_while_it_runs() {
 }
 
 #[tokio::test]
-#[ignore = "long: foreign"]
+#[ignore = "long: clients"]
 async fn simple_calls_return_the_documented_responses() {
     let cluster = Cluster::start_with(3, "allow_invoke = true").await;
     for (program, calls) in [("simple_register.py", 4), ("simple_calls.py", 6)] {

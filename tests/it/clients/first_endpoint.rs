@@ -51,7 +51,7 @@ struct Clients {
 }
 
 #[tokio::test]
-#[ignore = "long: partial"]
+#[ignore = "long: faults"]
 async fn clients_leave_an_isolated_member() {
     leave(|network| {
         network.deafen(1, &[2, 3]);
@@ -61,19 +61,19 @@ async fn clients_leave_an_isolated_member() {
 }
 
 #[tokio::test]
-#[ignore = "long: partial"]
+#[ignore = "long: faults"]
 async fn clients_leave_a_leader_whose_client_port_drops_all_packets() {
     leave(|network| network.drop_received(1, "tcp dport 7300")).await;
 }
 
 #[tokio::test]
-#[ignore = "long: partial"]
+#[ignore = "long: faults"]
 async fn clients_leave_a_leader_whose_client_port_drops_large_packets() {
     leave(|network| network.drop_received(1, "tcp dport 7300 meta length > 1400")).await;
 }
 
 #[tokio::test]
-#[ignore = "long: partial"]
+#[ignore = "long: faults"]
 async fn stale_reads_succeed_without_a_quorum_beside_dead_endpoints() {
     let Some((_network, cluster)) = start().await else {
         return;

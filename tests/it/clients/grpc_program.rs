@@ -12,7 +12,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::architecture::tree;
+use quorate_tests::tree;
 
 /// Debian's Python, which has the package for gRPC.
 const PYTHON: &str = "/usr/bin/python3";
@@ -35,7 +35,7 @@ async fn generate(directory: &Path) {
 }
 
 #[tokio::test]
-#[ignore = "long: foreign"]
+#[ignore = "long: clients"]
 async fn program_registers_and_watches_while_a_member_is_killed() {
     let has_grpc = Command::new(PYTHON).args(["-c", "import grpc.aio"]).output().await;
     if !has_grpc.is_ok_and(|output| output.status.success()) || !Path::new(PLUGIN).exists() {

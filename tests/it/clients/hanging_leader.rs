@@ -13,7 +13,7 @@ use quorate_model::MemberAddress;
 use quorate_tests::{Cluster, Member, READY_WITHIN, id, parts, registration, service, skip};
 use tokio::{process::Command, time::timeout};
 
-use crate::architecture::tree;
+use quorate_tests::tree;
 
 /// Many times as long as an election, but shorter than the 4 s after which the client closes a silent connection.
 const DEADLINE: Duration = Duration::from_millis(3_500);
@@ -61,7 +61,7 @@ fn address(member: &Member) -> MemberAddress {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn writes_of_rust_sessions_leave_a_hanging_leader_and_take_effect_once() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
@@ -105,7 +105,7 @@ async fn writes_of_rust_sessions_leave_a_hanging_leader_and_take_effect_once() {
 }
 
 #[tokio::test]
-#[ignore = "long: foreign"]
+#[ignore = "long: clients"]
 async fn writes_of_the_python_client_leave_a_hanging_leader() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;

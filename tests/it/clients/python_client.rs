@@ -10,7 +10,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use crate::architecture::tree;
+use quorate_tests::tree;
 
 const DIRECTORY: &str = "clients/python";
 
@@ -46,7 +46,7 @@ pub(crate) fn python(arguments: &[&str], environment: &[(&str, String)]) -> Opti
 }
 
 #[tokio::test]
-#[ignore = "long: foreign"]
+#[ignore = "long: clients"]
 async fn program_of_the_readme_stays_registered_when_its_member_is_killed() {
     let readme = tree::file("clients/python/README.md").text;
     let program = readme
@@ -96,7 +96,7 @@ async fn program_of_the_readme_stays_registered_when_its_member_is_killed() {
 }
 
 #[tokio::test]
-#[ignore = "long: foreign"]
+#[ignore = "long: clients"]
 async fn tests_of_the_python_client_pass() {
     let binary = binary_under_test().display().to_string();
     let Some(process) = python(
@@ -111,7 +111,7 @@ async fn tests_of_the_python_client_pass() {
 }
 
 #[tokio::test]
-#[ignore = "long: foreign"]
+#[ignore = "long: clients"]
 async fn recipes_work_with_uvicorn_and_gunicorn() {
     let binary = binary_under_test().display().to_string();
     let Some(process) = python(

@@ -16,7 +16,7 @@ const WARM_UP_WRITES: usize = 30;
 const KILLS: usize = 2;
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn examples_print_the_expected_lines() {
     let cluster = Cluster::start(3).await;
     let endpoints: Vec<String> = cluster

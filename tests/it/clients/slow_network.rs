@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 /// Each state is one message that takes 10 s. The client allows 7 s of silence before a state, and 2.5 s later on.
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn long_messages_of_watches_arrive_through_a_slow_network() {
     let cluster = Cluster::start(1).await;
     let (writer, web, name) = (cluster.client(), service("web"), "large".parse::<KeyName>().unwrap());

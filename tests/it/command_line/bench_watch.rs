@@ -38,6 +38,7 @@ fn check(figures: &Value) {
     );
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn every_watcher_receives_every_change_and_each_member_encodes_it_once() {
@@ -85,8 +86,9 @@ async fn interrupted_run_deregisters_its_instances() {
     assert!(!left.contains("bench-"), "{left}");
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn run_with_too_many_changes_is_rejected() {
     let cluster = Cluster::start(1).await;
     let refused = cluster

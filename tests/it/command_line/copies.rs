@@ -27,7 +27,7 @@ async fn row(cluster: &Cluster, line: &str, instance: &str) -> String {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn standby_copy_is_shown_selected_by_origin_and_skipped_by_a_host_drain() {
     let cluster = Cluster::start(1).await;
     let origin = Origin::new("east".parse().unwrap(), true);
@@ -70,7 +70,7 @@ async fn standby_copy_is_shown_selected_by_origin_and_skipped_by_a_host_drain() 
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn role_set_removes_the_mirror_rules_that_it_omits() {
     let cluster = Cluster::start(1).await;
     let rule = "mirror east default/*";

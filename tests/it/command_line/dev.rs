@@ -8,13 +8,14 @@ use std::{
     sync::atomic::{AtomicU32, Ordering},
 };
 
+use quorate_tests::tree;
 use quorate_client::Client;
 use quorate_model::Consistency;
 use quorate_tests::{Process, READY_WITHIN, ensure, eventually, id, parts, registration, run_with, service};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use crate::{architecture::tree, http::client::HttpApi};
+use crate::{ http::client::HttpApi};
 
 /// A `quorate dev` process with its own ports and its own directory for temporary files.
 struct Dev {
@@ -64,7 +65,7 @@ impl Dev {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn dev_runs_three_voters_and_the_commands_of_the_readme_succeed() {
     let dev = Dev::start(&[]).await;
     let status = dev.client().status().await.unwrap().value;
@@ -91,7 +92,7 @@ async fn dev_runs_three_voters_and_the_commands_of_the_readme_succeed() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn dev_cluster_with_a_data_directory_keeps_its_data_across_restarts() {
     let data = TempDir::with_prefix("quorate-test-").expect("a temporary directory can be made");
     let flag = format!("--data-dir={}", data.path().join("dev").display());

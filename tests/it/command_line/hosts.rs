@@ -84,8 +84,9 @@ async fn instances_of_a_host_are_listed_drained_and_enabled() {
     enabled.assert_stderr_line(&["overrides", "1 instance"]);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn search_continues_after_full_and_empty_pages() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client();
@@ -145,8 +146,9 @@ async fn override_succeeds_only_if_it_takes_out_all_that_it_names() {
     assert!(listed.contains("default") && listed.contains("staging"), "{listed}");
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn status_and_lists_show_a_service_without_its_instances() {
     let cluster = Cluster::start(1).await;
     cluster

@@ -17,7 +17,7 @@ async fn wait_for_verdict(cluster: &Cluster, verdict: &str, part: &str) {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn verdict_follows_the_loss_and_the_return_of_members() {
     let cluster = Cluster::start(3).await;
     wait_for_verdict(&cluster, "healthy: ", "3 voters, survives 1 failure").await;
@@ -31,7 +31,7 @@ async fn verdict_follows_the_loss_and_the_return_of_members() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn status_names_a_certificate_problem_and_invents_no_hidden_values() {
     let (elsewhere, mut cluster) = (Loopback::claim(), Cluster::empty());
     let first = cluster.addresses(1);

@@ -5,7 +5,7 @@ use quorate_tests::{Cluster, run_with};
 use crate::{consul, http::client::HttpApi};
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn tilde_in_flags_is_the_home_directory() {
     let home = tempfile::tempdir().expect("a directory can be created");
     let environment = [("HOME", home.path().to_str().expect("the path is text"))];
@@ -17,7 +17,7 @@ async fn tilde_in_flags_is_the_home_directory() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn protocol_is_found_in_any_case_through_endpoints_with_a_trailing_comma() {
     let cluster = Cluster::start(1).await;
     let register = "register web --id a --address 10.0.0.1 --port 80 --protocol HTTP";
@@ -35,7 +35,7 @@ async fn protocol_is_found_in_any_case_through_endpoints_with_a_trailing_comma()
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn status_401_of_the_consul_api_has_a_challenge() {
     let cluster = consul::start(1, "").await;
     let reply = consul::api(&cluster, 1).get("/v1/acl/tokens").await;

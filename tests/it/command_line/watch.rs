@@ -88,8 +88,9 @@ async fn watch_of_a_namespace_resumes_after_a_revision() {
     );
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn watch_exits_when_its_reader_closes_the_pipe() {
     let cluster = Cluster::start(1).await;
     register(&cluster, "web", "a", 1).await;
@@ -103,8 +104,9 @@ async fn watch_exits_when_its_reader_closes_the_pipe() {
     );
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn watch_stops_on_sigterm_while_its_reader_hangs() {
     let cluster = Cluster::start(1).await;
     // More than a pipe buffers.

@@ -97,8 +97,9 @@ async fn envoy_file_has_the_options_of_the_command() {
     assert_eq!(file["node"]["metadata"], json!({"quorate.services": []}));
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn grpc_file_has_a_target_for_all_members_in_the_form_of_its_language_or_warns() {
     for (options, expected, message) in [
         ("one.example", json!(["one.example:7300"]), ""),
@@ -135,8 +136,9 @@ async fn grpc_file_has_a_target_for_all_members_in_the_form_of_its_language_or_w
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn files_with_tls_verify_the_name_of_each_member() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().to_str().unwrap();
@@ -175,8 +177,9 @@ async fn files_with_tls_verify_the_name_of_each_member() {
     assert_eq!(*credentials, json!([{"type": "tls", "config": config}]));
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn file_from_a_context_replaces_a_readable_one_and_is_private() {
     let directory = tempfile::tempdir().unwrap();
     let [contexts, token, out] = ["contexts.toml", "token", "out"].map(|name| directory.path().join(name));
@@ -214,8 +217,9 @@ async fn grpc_file_for_local_endpoints_begins_with_one_that_listens() {
     assert_eq!(targets(&file), json!([open]));
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn out_warns_of_the_token_of_an_administrator_and_not_of_a_reader() {
     let cluster = Cluster::start(1).await;
     let file = |name| cluster.files().join(name).to_str().unwrap().to_owned();
@@ -232,8 +236,9 @@ async fn out_warns_of_the_token_of_an_administrator_and_not_of_a_reader() {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn invalid_options_yield_no_file() {
     let too_many = format!("envoy --services={}", ["a"; 1_000].join(","));
     for (options, message) in [
@@ -254,8 +259,9 @@ async fn invalid_options_yield_no_file() {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn clients_of_all_members_and_pages_are_listed() {
     let cluster = Cluster::start(3).await;
     let followers = cluster.followers().await;
@@ -279,8 +285,9 @@ async fn clients_of_all_members_and_pages_are_listed() {
     partial.exited_with(4).assert_stderr_line(&[&member, "no response"]);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn explain_names_returned_instances_that_xds_omits() {
     let cluster = Cluster::start(1).await;
     for line in [

@@ -61,8 +61,9 @@ async fn query_for_a_missing_folder_ends_at_a_write_beside_it() {
     assert_eq!(statistic(&api, "wakeups").await, 1);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn member_without_a_quorum_names_no_leader() {
     let cluster = start(2, "").await;
     cluster.converge(READY_WITHIN).await;
@@ -125,8 +126,9 @@ async fn query_returns_the_same_index_after_its_time() {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn query_with_an_index_that_the_cluster_never_reached_does_not_wait() {
     let cluster = start(2, "").await;
     let api = api(&cluster, 2);
@@ -149,8 +151,9 @@ async fn query_with_an_index_that_the_cluster_never_reached_does_not_wait() {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn clients_that_disconnect_free_their_queries_and_connections() {
     let cluster = start(1, "client_connections_max = 100\n").await;
     let api = api(&cluster, 1);
@@ -169,6 +172,7 @@ async fn clients_that_disconnect_free_their_queries_and_connections() {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn member_without_a_quorum_ends_its_queries_and_serves_only_stale_reads() {

@@ -15,7 +15,7 @@ use super::{address, api, passing, put_ok, register, sessions, start, wait_passi
 use crate::http::client::HttpApi;
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn expired_check_stays_critical_until_it_is_passed() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);
@@ -42,7 +42,7 @@ async fn expired_check_stays_critical_until_it_is_passed() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn each_ttl_check_expires_while_others_are_passed() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);
@@ -93,7 +93,7 @@ async fn serve_checked(listener: TcpListener) {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn http_checks_run_as_in_consul() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);
@@ -165,7 +165,7 @@ async fn services_that_stay_critical_for_a_minute_are_deregistered_unless_guarde
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn initial_status_does_not_revive_a_critical_check() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);
@@ -195,7 +195,7 @@ async fn initial_status_does_not_revive_a_critical_check() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn initial_status_does_not_revive_a_failed_service_under_new_names() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);
@@ -229,7 +229,7 @@ async fn initial_status_does_not_revive_a_failed_service_under_new_names() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn unchanged_probe_keeps_its_status_and_its_sessions_in_a_new_generation() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);

@@ -14,7 +14,7 @@ use tokio::{
 use super::{REGISTER, address, api, passing, put, put_ok, register, start};
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn ports_locality_and_the_zone_of_spring_have_their_meaning_in_other_apis() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);
@@ -51,7 +51,7 @@ async fn ports_locality_and_the_zone_of_spring_have_their_meaning_in_other_apis(
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn check_in_the_catalog_keeps_a_definition_without_secrets() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);
@@ -77,7 +77,7 @@ async fn check_in_the_catalog_keeps_a_definition_without_secrets() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn fields_that_would_have_no_effect_are_refused() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);
@@ -101,7 +101,7 @@ async fn fields_that_would_have_no_effect_are_refused() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn program_reports_to_the_ttl_checks_of_an_agent_with_the_ids_of_their_file() {
     let cluster = start(1, "").await;
     let (api, own) = (api(&cluster, 1), cluster.addresses(1).client);
@@ -128,7 +128,7 @@ async fn program_reports_to_the_ttl_checks_of_an_agent_with_the_ids_of_their_fil
 }
 
 #[tokio::test]
-#[ignore = "long: consul"]
+#[ignore = "long: clients"]
 async fn idle_connection_outlasts_the_pool_of_go() {
     let cluster = start(1, "").await;
     let mut connection = TcpStream::connect(address(&cluster, 1)).await.unwrap();

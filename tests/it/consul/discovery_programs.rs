@@ -6,7 +6,7 @@ use quorate_tests::{Cluster, READY_WITHIN, skip};
 use tokio::{process::Command, time::timeout};
 
 use super::{address, find_consul, start};
-use crate::architecture::tree;
+use quorate_tests::tree;
 
 /// Debian's Python, which has the package for Consul.
 const PYTHON: &str = "/usr/bin/python3";
@@ -25,7 +25,7 @@ async fn run(cluster: &Cluster, program: impl AsRef<OsStr>, arguments: &str) -> 
 }
 
 #[tokio::test]
-#[ignore = "long: foreign"]
+#[ignore = "long: clients"]
 async fn python_program_registers_and_finds_a_service() {
     // Version 0.7 sends requests that Consul refuses as well.
     let import = "import consul; assert not consul.__version__.startswith('0.7')";
@@ -38,7 +38,7 @@ async fn python_program_registers_and_finds_a_service() {
 }
 
 #[tokio::test]
-#[ignore = "long: foreign"]
+#[ignore = "long: clients"]
 async fn command_line_of_consul_manages_services() {
     let Some(consul) = find_consul() else {
         return skip("QUORATE_TEST_CONSUL is not the path of Consul 1.8.7");

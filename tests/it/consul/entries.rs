@@ -6,7 +6,7 @@ use serde_json::json;
 use super::{api, put_ok, register, start};
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn each_request_is_at_most_one_log_entry() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);
@@ -42,7 +42,7 @@ async fn each_request_is_at_most_one_log_entry() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn request_for_a_large_node_changes_all_its_services() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1).with_source([127, 0, 0, 71]);
@@ -110,7 +110,7 @@ async fn shorter_of_two_ttls_expires_in_a_registration_that_was_stored_without_o
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn request_that_needs_two_new_leases_ends() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1).with_source([127, 0, 0, 71]);

@@ -8,7 +8,7 @@ const PASS: &str = "/v1/agent/check/pass/service:web";
 const DEREGISTER: &str = "/v1/agent/service/deregister/web";
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn writes_never_reach_the_service_of_another_host_with_the_same_id() {
     let cluster = start(1, "").await;
     let host = |number: u8| api(&cluster, 1).with_source([127, 0, 0, number]);
@@ -36,7 +36,7 @@ async fn writes_never_reach_the_service_of_another_host_with_the_same_id() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn heartbeat_never_reaches_the_check_of_another_host_with_the_same_id() {
     let cluster = start(1, "").await;
     let host = |number: u8| api(&cluster, 1).with_source([127, 0, 0, number]);
@@ -53,7 +53,7 @@ async fn heartbeat_never_reaches_the_check_of_another_host_with_the_same_id() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn program_with_several_source_addresses_is_one_instance() {
     let cluster = start(1, "").await;
     let host = |number: u8| api(&cluster, 1).with_source([127, 0, 0, number]);
@@ -77,7 +77,7 @@ async fn program_with_several_source_addresses_is_one_instance() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn long_id_and_address_are_returned_as_they_were_sent() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);

@@ -45,8 +45,9 @@ async fn lock_natively(native: &HttpApi, key: &str) -> String {
     format!("/v1/locks/{key}?token={token}&leaseId={lease}")
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn keys_have_history_rollback_and_watches_in_the_native_api() {
     let cluster = start(1, "").await;
     let (api, native) = (api(&cluster, 1), HttpApi::of(cluster.member(1)));
@@ -77,8 +78,9 @@ async fn keys_have_history_rollback_and_watches_in_the_native_api() {
     );
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn key_with_a_native_lock_cannot_be_changed() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);
@@ -103,8 +105,9 @@ async fn key_with_a_native_lock_cannot_be_changed() {
     assert_eq!(api.get("/v1/kv/?recurse").await.ok(), before);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn bad_input_is_refused_and_changes_nothing() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);
@@ -140,8 +143,9 @@ async fn bad_input_is_refused_and_changes_nothing() {
     assert!(api.get("/v1/kv/a?raw").await.body == largest);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn long_tree_is_current_after_each_change() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);

@@ -68,7 +68,7 @@ fn mirror(environment: &ProcessEnvironment, name: &str, from: &str, to: &Cluster
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn large_services_are_whole_in_each_api_and_follow_their_node() {
     let cluster = start(1, "").await;
     let (api, http) = (api(&cluster, 1), HttpApi::of(cluster.member(1)));
@@ -115,7 +115,7 @@ async fn large_services_are_whole_in_each_api_and_follow_their_node() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn released_binaries_resolve_and_watch_a_large_service() {
     let cluster = start(1, "").await;
     let (api, endpoints) = (api(&cluster, 1), endpoints(&cluster));

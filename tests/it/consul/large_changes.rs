@@ -84,7 +84,7 @@ async fn assert_scaled_in_eureka(cluster: &Cluster, native: &HttpApi, service: &
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn change_of_a_whole_service_reaches_its_own_readers_only() {
     let (cluster, native) = start(&["large"], 500).await;
     batch(&native, vec![registration("large", 501, "10.0.0.5")]).await;

@@ -92,7 +92,7 @@ pub(crate) async fn compare_after_random_changes(writer: &HttpApi, readers: &[Ht
 }
 
 #[tokio::test]
-#[ignore = "long: routes"]
+#[ignore = "long: limits"]
 async fn updated_lists_equal_newly_rendered_ones() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);

@@ -42,7 +42,7 @@ fn damage_values(value: &mut Value, random: &mut SmallRng) {
 }
 
 #[tokio::test]
-#[ignore = "long: routes"]
+#[ignore = "long: limits"]
 async fn malformed_requests_do_not_affect_others() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);

@@ -58,7 +58,7 @@ async fn add_standby_copy(cluster: &Cluster, origin: &str, address: &str) {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn results_follow_the_query_the_service_and_the_order_of_origins() {
     let cluster = eureka::start(1).await;
     let (api, resolver) = (api(&cluster, 1), DnsClient::of(&cluster, 1));
@@ -109,7 +109,7 @@ async fn results_follow_the_query_the_service_and_the_order_of_origins() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn query_of_another_datacenter_is_refused() {
     let cluster = eureka::start(1).await;
     let (api, resolver) = (api(&cluster, 1), DnsClient::of(&cluster, 1));
@@ -136,7 +136,7 @@ async fn query_of_another_datacenter_is_refused() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn template_with_a_regexp_is_filled_in_for_each_name_of_an_answer() {
     let cluster = eureka::start(1).await;
     let (api, resolver) = (api(&cluster, 1), DnsClient::of(&cluster, 1));
@@ -153,7 +153,7 @@ async fn template_with_a_regexp_is_filled_in_for_each_name_of_an_answer() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn imported_query_keeps_its_id_and_is_hidden_from_other_teams() {
     let cluster = super::start(1, "").await;
     let (client, id) = (cluster.client(), "01234567-89ab-cdef-0123-456789abcdef");
@@ -209,7 +209,7 @@ async fn imported_query_keeps_its_id_and_is_hidden_from_other_teams() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn list_waits_for_a_change_and_misses_no_deletion() {
     let cluster = super::start(1, "").await;
     let api = api(&cluster, 1);

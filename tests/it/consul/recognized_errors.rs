@@ -38,7 +38,7 @@ fn transaction(verb: &str, count: usize, len: usize) -> String {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn errors_have_exactly_the_words_that_programs_look_for() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);

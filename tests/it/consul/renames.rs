@@ -22,7 +22,7 @@ async fn count_passing_as(api: &HttpApi, name: &str) -> usize {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn drain_outlasts_a_new_name() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1).with_source(HOST);
@@ -41,7 +41,7 @@ async fn drain_outlasts_a_new_name() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn new_name_does_not_escape_an_override() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1).with_source(HOST);
@@ -86,7 +86,7 @@ async fn new_name_does_not_escape_an_override() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn new_name_ends_only_the_sessions_that_depend_on_the_checks() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);

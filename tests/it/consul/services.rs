@@ -4,8 +4,9 @@ use serde_json::json;
 
 use super::{REGISTER, api, passing, put, put_ok, register, start};
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn refused_registration_changes_nothing() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);
@@ -22,8 +23,9 @@ async fn refused_registration_changes_nothing() {
     assert!(api.get("/v1/catalog/node/db").await.ok().is_null());
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn fields_of_newer_clients_are_accepted() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);
@@ -77,8 +79,9 @@ async fn services_and_their_maintenance_are_the_same_in_all_apis() {
     assert_available(&["w0", "w3", "w4"]).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn cached_responses_depend_on_the_node_and_the_encoding_of_the_client() {
     let cluster = start(1, "").await;
     let hosts = [71, 72].map(|host| (host, api(&cluster, 1).with_source([127, 0, 0, host])));
@@ -94,8 +97,9 @@ async fn cached_responses_depend_on_the_node_and_the_encoding_of_the_client() {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn datacenter_has_the_configured_name() {
     let cluster = start(1, "datacenter = 'fra'").await;
     let api = api(&cluster, 1);

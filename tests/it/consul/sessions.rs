@@ -28,6 +28,7 @@ pub(super) async fn renew(api: &HttpApi, id: &str) -> u16 {
     put(api, &format!("/v1/session/renew/{id}"), "").await.0
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn holder_keeps_its_lock_when_the_leader_is_killed() {
@@ -62,6 +63,7 @@ async fn holder_keeps_its_lock_when_the_leader_is_killed() {
     assert_eq!(entry(&own, "leader").await["LockIndex"], 2);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn results_of_conditional_writes_are_true_while_the_leader_is_killed() {
@@ -90,8 +92,9 @@ async fn results_of_conditional_writes_are_true_while_the_leader_is_killed() {
     join_all(writers).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn failed_or_removed_check_ends_its_sessions() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1).with_source([127, 0, 0, 71]);
@@ -159,8 +162,9 @@ async fn failed_or_removed_check_ends_its_sessions() {
     assert_eq!(api.get("/v1/session/list").await.ok(), json!([]));
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn session_that_only_the_failure_of_an_agent_would_end_is_refused() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);
@@ -170,8 +174,9 @@ async fn session_that_only_the_failure_of_an_agent_would_end_is_refused() {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn operators_find_and_break_the_locks_of_sessions_that_never_end() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);
@@ -196,8 +201,9 @@ async fn operators_find_and_break_the_locks_of_sessions_that_never_end() {
     assert!(!acquire(&api, "abandoned", &limited).await, "the lock delay applies");
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: routes"]
+#[ignore = "long: limits"]
 async fn session_lives_twice_its_ttl_after_its_last_renewal() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);

@@ -28,7 +28,7 @@ async fn transact(api: &HttpApi, operations: &[Value]) -> (u16, Value) {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn follower_returns_the_results_of_reads_among_writes() {
     let cluster = start(2, "").await;
     let api = api(&cluster, cluster.followers().await[0].number());

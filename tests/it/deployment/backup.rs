@@ -14,6 +14,7 @@ use serde_json::Value;
 /// Concurrent writers.
 const WRITERS: usize = 8;
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn snapshot_saved_under_load_is_restored_into_a_cluster_that_grows() {
@@ -86,8 +87,9 @@ async fn each_restore_of_a_snapshot_creates_a_different_cluster() {
     finished.assert_stderr_line(&["member-1", "never overwritten"]);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn member_limits_concurrent_snapshot_streams() {
     let cluster = Cluster::start(1).await;
     // More than a connection buffers while the client does not read.

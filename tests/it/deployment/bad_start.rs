@@ -11,7 +11,7 @@ use rustix::process::Signal;
 use crate::deployment::single_server::SingleServer;
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn check_config_creates_no_data_directory() {
     let server = SingleServer::new();
     let good = format!("data_dir = {:?}\n", server.data().to_str().unwrap());
@@ -23,7 +23,7 @@ async fn check_config_creates_no_data_directory() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn listen_address_in_use_is_named_in_the_error() {
     for flag in ["--listen-client", "--listen-peer"] {
         let server = SingleServer::new();
@@ -43,7 +43,7 @@ async fn listen_address_in_use_is_named_in_the_error() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn node_logs_an_unreachable_peer_and_stops_on_sigterm() {
     let server = SingleServer::new();
     let unreachable = Loopback::claim().port(7_400).to_string();
@@ -59,7 +59,7 @@ async fn node_logs_an_unreachable_peer_and_stops_on_sigterm() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn status_without_a_quorum_names_the_silent_members() {
     let cluster = Cluster::start(3).await;
     cluster.converge(READY_WITHIN).await;

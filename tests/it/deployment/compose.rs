@@ -3,11 +3,12 @@
 
 use std::{ffi::OsStr, fs, path::PathBuf};
 
+use quorate_tests::tree;
 use quorate_tests::{Finished, Loopback, Process, READY_WITHIN, ensure, eventually, run, run_with};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::{architecture::tree, deployment::single_server::SingleServer};
+use crate::{ deployment::single_server::SingleServer};
 
 const NODES: [&str; 3] = ["node-1", "node-2", "node-3"];
 
@@ -101,7 +102,7 @@ fn borrowed<'a>(variables: &'a [(&str, String)]) -> Vec<(&'a str, &'a str)> {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn services_form_a_healthy_closed_cluster_and_keep_their_secret() {
     let compose = Compose::new();
     compose.create_secret().await.exited_with(0);
@@ -129,7 +130,7 @@ async fn services_form_a_healthy_closed_cluster_and_keep_their_secret() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn data_of_an_open_cluster_gets_a_secret_only_after_a_choice() {
     let open = SingleServer::new();
     open.start().await.kill();

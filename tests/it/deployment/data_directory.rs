@@ -5,7 +5,7 @@ use quorate_tests::run;
 use crate::deployment::single_server::SingleServer;
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn data_directory_in_use_is_rejected_and_its_server_keeps_running() {
     let server = SingleServer::new();
     let _running = server.start().await;

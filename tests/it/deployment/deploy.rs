@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fs};
 use quorate_tests::{Finished, Loopback, run, run_with};
 use tempfile::TempDir;
 
-use crate::architecture::tree;
+use quorate_tests::tree;
 
 const UNIT: &str = "deploy/quorate.service";
 const MIRROR_UNIT: &str = "deploy/quorate-mirror@.service";
@@ -23,8 +23,9 @@ async fn systemd_unit_starts_a_node_with_the_example_configuration() {
     finished.exited_with(0);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn systemd_unit_stops_at_a_configuration_error_and_restarts_after_any_other_failure() {
     let unit = unit(UNIT);
     assert_eq!(unit["Restart"], "on-failure");
@@ -54,8 +55,9 @@ async fn systemd_unit_stops_at_a_configuration_error_and_restarts_after_any_othe
     assert!(!stops_at(&finished), "{finished:?}");
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn mirror_unit_stops_at_invalid_options_and_restarts_while_a_side_is_unreachable() {
     let unit = unit(MIRROR_UNIT);
     assert_eq!(unit["Restart"], "on-failure");
@@ -76,8 +78,9 @@ async fn mirror_unit_stops_at_invalid_options_and_restarts_while_a_side_is_unrea
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn command_of_the_image_is_valid_alone_and_with_the_variables_of_a_cluster() {
     let dockerfile = tree::file("deploy/Dockerfile").text;
     let instructions = |name| dockerfile.lines().filter_map(move |line| line.strip_prefix(name));
@@ -115,8 +118,9 @@ async fn command_of_the_image_is_valid_alone_and_with_the_variables_of_a_cluster
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn all_keys_of_the_example_configuration_are_valid_also_those_commented_out() {
     let files = TempDir::with_prefix("quorate-test-").expect("a temporary directory can be made");
     let path = files.path().join("quorate.toml");

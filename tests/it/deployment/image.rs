@@ -3,13 +3,14 @@
 
 use std::{ffi::OsStr, fs, os::unix::fs::PermissionsExt as _, path::Path, process::Command};
 
+use quorate_tests::tree;
 use quorate_tests::{
     MemberAddresses, Network, Process, ProcessEnvironment, READY_WITHIN, Root, binary_under_test,
     certificates::Authority, ensure, eventually, missing, skip,
 };
 use tempfile::TempDir;
 
-use crate::{architecture::tree, deployment::packages::assert_licences};
+use crate::{ deployment::packages::assert_licences};
 
 /// The directory of the sources in the first stage.
 const SOURCES: &str = "/src";
@@ -169,7 +170,7 @@ fn prepare(count: u64) -> Option<(Vec<Instruction>, Vec<Root>, Network)> {
 }
 
 #[tokio::test]
-#[ignore = "long: packages"]
+#[ignore = "long: deployment"]
 async fn image_has_licences_and_starts_closed_on_an_empty_volume_and_on_one_with_lost_and_found() {
     let Some((instructions, images, network)) = prepare(2) else {
         return;
@@ -196,7 +197,7 @@ async fn image_has_licences_and_starts_closed_on_an_empty_volume_and_on_one_with
 }
 
 #[tokio::test]
-#[ignore = "long: packages"]
+#[ignore = "long: deployment"]
 async fn variables_form_one_cluster_that_is_healthy_with_a_secret_and_own_certificates() {
     let Some((instructions, images, network)) = prepare(3) else {
         return;

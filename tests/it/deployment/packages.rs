@@ -19,7 +19,7 @@ use quorate_tests::{
 };
 use tempfile::TempDir;
 
-use crate::architecture::tree;
+use quorate_tests::tree;
 
 /// Acknowledged writes before each restart.
 const WRITES: usize = 30;
@@ -97,8 +97,9 @@ fn install_release(root: &Root, binary: &Path) {
     assert!(installed.status.success(), "{installed:?}");
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: packages"]
+#[ignore = "long: deployment"]
 async fn package_upgrades_a_cluster_of_each_release_without_a_failed_call() {
     if let Some(problem) = missing(&["chroot", "dpkg-deb", "ip", "nft", "strip"]) {
         return skip(&problem);
@@ -177,8 +178,9 @@ async fn upgrade(mut root: Root, network: &Network, old: &Path) {
     report_figure(format_args!("{} calls during the upgrade, none failed", calls.len()));
 }
 
+#[cfg(feature = "long")]
 #[test]
-#[ignore = "long: packages"]
+#[ignore = "long: deployment"]
 fn package_restarts_no_member_when_it_is_upgraded_and_keeps_the_data_when_it_is_purged() {
     if let Some(problem) = missing(&["chroot", "dpkg-deb", "strip"]) {
         return skip(&problem);
@@ -236,8 +238,9 @@ fn package_restarts_no_member_when_it_is_upgraded_and_keeps_the_data_when_it_is_
     assert!(root.join("/var/lib/quorate/data").exists() && !root.join("/etc/quorate").exists());
 }
 
+#[cfg(feature = "long")]
 #[test]
-#[ignore = "long: packages"]
+#[ignore = "long: deployment"]
 fn packages_contain_licences_and_install_if_the_user_or_the_group_exists() {
     if let Some(problem) = missing(&["chroot", "dpkg-deb", "strip"]) {
         return skip(&problem);
@@ -267,6 +270,7 @@ fn packages_contain_licences_and_install_if_the_user_or_the_group_exists() {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "compiles everything again: about 5 minutes"]
 async fn cargo_installs_the_committed_version() {
@@ -290,8 +294,9 @@ async fn cargo_installs_the_committed_version() {
     assert!(version.contains(env!("CARGO_PKG_VERSION")), "{version}");
 }
 
+#[cfg(feature = "long")]
 #[test]
-#[ignore = "long: packages"]
+#[ignore = "long: deployment"]
 fn published_crates_contain_all_files_that_they_compile() {
     let output = TempDir::with_prefix("quorate-test-").unwrap();
     let metadata = cargo_metadata::MetadataCommand::new().no_deps().exec().unwrap();
@@ -318,25 +323,5 @@ fn published_crates_contain_all_files_that_they_compile() {
     // Cargo only warns about these.
     for field in ["description", "license"] {
         assert!(!report.contains(&format!("manifest has no {field}")), "{report}");
-    }
-    for package in crate::architecture::layers::packages()
-        .iter()
-        .filter(|package| package.publish.is_none())
-    {
-        let directory = crate::architecture::layers::manifest_path(package).replace("Cargo.toml", "");
-        for file in tree::files("rs")
-            .into_iter()
-            .filter(|file| file.path.starts_with(&directory))
-        {
-            for (number, line) in file.lines().filter(|(_, line)| line.contains("include_")) {
-                let depth = file.path[directory.len()..].matches('/').count();
-                let ups = line.matches("../").count();
-                assert!(
-                    ups <= depth,
-                    "{}:{number} includes a file outside of its crate",
-                    file.path
-                );
-            }
-        }
     }
 }

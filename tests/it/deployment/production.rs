@@ -8,12 +8,12 @@ mod host;
 
 use std::{fs, os::unix::fs::PermissionsExt as _};
 
+use quorate_tests::tree;
 use quorate_tests::{Network, READY_WITHIN, ensure, eventually, missing, skip};
 use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::{
-    architecture::tree,
     deployment::{packages::make_packages, scheduled_backups::drill_script},
 };
 use host::{HOSTS, Host};
@@ -151,8 +151,9 @@ fn setup_has_at_most_15_commands() {
     assert!(commands.count() <= 15);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: packages"]
+#[ignore = "long: deployment"]
 async fn page_leads_from_the_package_to_a_secure_cluster_a_replaced_member_and_a_restore() {
     if let Some(problem) = missing(&["chroot", "dpkg-deb", "strip", "sudo", "systemd-analyze", "unshare"]) {
         return skip(&problem);

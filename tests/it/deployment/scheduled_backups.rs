@@ -10,7 +10,7 @@ use quorate_tests::{
 };
 use rustix::process::Signal;
 
-use crate::architecture::tree;
+use quorate_tests::tree;
 
 /// The directory of the snapshots in the manual.
 const DOCUMENTED_DIRECTORY: &str = "/var/lib/quorate-backup";
@@ -35,6 +35,7 @@ fn schedule(cluster: &Cluster, directory: &Path, variables: &[(&str, &OsStr)]) -
     Process::start_with(cluster.files(), "schedule", arguments, variables)
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn newest_scheduled_snapshots_are_kept_and_pass_the_restore_drill() {
@@ -75,8 +76,9 @@ async fn newest_scheduled_snapshots_are_kept_and_pass_the_restore_drill() {
     restore_drill(&directory);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn new_cluster_displaces_no_last_backup_of_another_and_is_not_restored_by_default() {
     let (lost, empty) = tokio::join!(Cluster::start(1), Cluster::start(1));
     lost.run_ok(&["key", "put", "shop/db/host", "db-1"]).await;
@@ -118,8 +120,9 @@ async fn new_cluster_displaces_no_last_backup_of_another_and_is_not_restored_by_
     .await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn schedule_leaves_space_for_its_member() {
     let place = Cluster::empty();
     let config = place.files().join("member.toml");
@@ -172,8 +175,9 @@ fn restore_drill(directory: &Path) {
     assert!(drill.status.success() && output.contains("web"), "{drill:?}");
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn schedule_continues_after_its_token_file_was_missing() {
     let cluster = Cluster::start(1).await;
     let file = cluster.files().join("backup.token");
@@ -194,8 +198,9 @@ async fn schedule_continues_after_its_token_file_was_missing() {
     wait_for_last_line(": revision ").await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn schedule_with_an_unusable_directory_or_option_is_refused_at_once() {
     let cases: [(&[&str], &str); 5] = [
         (
@@ -226,8 +231,9 @@ fn newer_snapshot() -> Vec<u8> {
     [header.to_vec(), chunk_head.to_vec(), chunk, framer.end().to_vec()].concat()
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn schedule_without_a_cluster_prunes_newer_snapshots_and_counts_no_damaged_one() {
     let place = Cluster::empty();
     let name = |day: u8| format!("quorate-2020010{day}T000000Z.snapshot");
@@ -252,6 +258,7 @@ async fn schedule_without_a_cluster_prunes_newer_snapshots_and_counts_no_damaged
     .await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn snapshots_with_a_future_date_neither_delay_nor_displace_others() {

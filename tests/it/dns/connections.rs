@@ -22,7 +22,7 @@ async fn start_with_few_files() -> (Cluster, DnsClient) {
 }
 
 #[tokio::test]
-#[ignore = "long: dns"]
+#[ignore = "long: clients"]
 async fn unused_connections_of_an_address_leave_room_for_its_queries() {
     let (_cluster, dns) = start_with_few_files().await;
     let question = query("web.service.quorate.", RecordType::A);
@@ -37,7 +37,7 @@ async fn unused_connections_of_an_address_leave_room_for_its_queries() {
 }
 
 #[tokio::test]
-#[ignore = "long: dns"]
+#[ignore = "long: clients"]
 async fn pipelined_queries_look_up_their_host_names_together() {
     if !resolvers::is_isolated("connections::pipelined_queries_look_up_their_host_names_together", &[]).await {
         return;
@@ -67,7 +67,7 @@ async fn pipelined_queries_look_up_their_host_names_together() {
 }
 
 #[tokio::test]
-#[ignore = "long: dns"]
+#[ignore = "long: clients"]
 async fn client_that_reads_late_gets_each_overtaken_response_once() {
     if !resolvers::is_isolated(
         "connections::client_that_reads_late_gets_each_overtaken_response_once",

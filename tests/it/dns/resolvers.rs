@@ -14,7 +14,7 @@ use tokio::{
 };
 
 use super::{DnsClient, answers, query, register, register_all};
-use crate::architecture::tree;
+use quorate_tests::tree;
 
 /// Set in the namespaces.
 const ISOLATED: &str = "QUORATE_TEST_ISOLATED";
@@ -159,8 +159,9 @@ async fn wait_for_servers(socket: &Path, expected: impl Iterator<Item = SocketAd
     .await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: dns"]
+#[ignore = "long: clients"]
 async fn haproxy_keeps_all_instances_and_follows_changes_without_a_member() {
     if !is_isolated(
         "resolvers::haproxy_keeps_all_instances_and_follows_changes_without_a_member",
@@ -191,8 +192,9 @@ async fn haproxy_keeps_all_instances_and_follows_changes_without_a_member() {
     wait_for_servers(&socket, instances().skip(1)).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: dns"]
+#[ignore = "long: clients"]
 async fn nginx_uses_all_addresses() {
     if !is_isolated("resolvers::nginx_uses_all_addresses", &["nginx"]).await {
         return;
@@ -248,8 +250,9 @@ async fn check_local_resolver(cluster: &Cluster) {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: dns"]
+#[ignore = "long: clients"]
 async fn dnsmasq_resolves_services_for_all_programs() {
     if !is_isolated("resolvers::dnsmasq_resolves_services_for_all_programs", &["dnsmasq"]).await {
         return;
@@ -262,8 +265,9 @@ async fn dnsmasq_resolves_services_for_all_programs() {
     check_local_resolver(&cluster).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: dns"]
+#[ignore = "long: clients"]
 async fn unbound_resolves_services_for_all_programs() {
     if !is_isolated("resolvers::unbound_resolves_services_for_all_programs", &["unbound"]).await {
         return;

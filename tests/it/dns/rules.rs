@@ -132,8 +132,9 @@ async fn malformed_queries_get_formerr() {
     assert_eq!(dns.send(&long).await.metadata.response_code, FormErr);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: dns"]
+#[ignore = "long: clients"]
 async fn responses_come_from_the_address_that_was_asked() {
     // In namespaces, because the members listen on all addresses.
     if !resolvers::is_isolated("rules::responses_come_from_the_address_that_was_asked", &[]).await {

@@ -45,7 +45,7 @@ fn assert_refused(reply: &Reply, status: u16, problem: &str) {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn body_that_is_no_registration_or_too_long_is_refused() {
     let fixture = Fixture::start().await;
     let valid = instance("a", &json!({"status": "DOWN"})).to_string();
@@ -81,7 +81,7 @@ async fn body_that_is_no_registration_or_too_long_is_refused() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn invalid_path_or_parameter_is_refused() {
     let fixture = Fixture::start().await;
     let long_metadata = format!("apps/SHOP/a/metadata?k={}", "v".repeat(17_000));

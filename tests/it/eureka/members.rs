@@ -6,7 +6,7 @@ use serde_json::json;
 use super::{Eureka, instance, lines, start};
 
 #[tokio::test]
-#[ignore = "long: eureka"]
+#[ignore = "long: clients"]
 async fn instance_without_heartbeats_lapses_and_one_with_heartbeats_at_any_member_stays() {
     let cluster = start(3).await;
     let apis = [1, 2, 3].map(|number| Eureka::of(&cluster, number));
@@ -33,7 +33,7 @@ async fn instance_without_heartbeats_lapses_and_one_with_heartbeats_at_any_membe
 }
 
 #[tokio::test]
-#[ignore = "long: eureka"]
+#[ignore = "long: clients"]
 async fn member_without_a_quorum_serves_its_catalog_until_it_restarts_and_refuses_writes_with_503() {
     let cluster = start(3).await;
     let (leader, followers) = (cluster.leader().await, cluster.followers().await);

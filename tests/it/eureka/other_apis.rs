@@ -15,7 +15,7 @@ use crate::{
 };
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn instances_of_other_apis_are_listed_and_cannot_be_changed() {
     let cluster = start(1).await;
     let (eureka, api) = (Eureka::of(&cluster, 1), HttpApi::of(cluster.member(1)));
@@ -57,7 +57,7 @@ async fn instances_of_other_apis_are_listed_and_cannot_be_changed() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn clients_are_callers_also_when_their_responses_are_cached() {
     let cluster = start(1).await;
     let eureka = Eureka::of(&cluster, 1);

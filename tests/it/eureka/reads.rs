@@ -77,8 +77,9 @@ async fn response_is_xml_unless_json_is_accepted_and_is_compressed_on_request() 
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn delta_has_the_last_change_of_each_instance_and_sometimes_a_hash_that_cannot_match() {
     let cluster = start(1).await;
     let eureka = Eureka::of(&cluster, 1);

@@ -14,8 +14,9 @@ async fn shown(eureka: &Eureka, pointers: &[&str]) -> String {
     line(&eureka.get("apps/SHOP/a").await["instance"], pointers)
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn registration_is_one_log_entry_and_a_heartbeat_none() {
     let cluster = start(3).await;
     let (leader, followers) = (cluster.leader().await, cluster.followers().await);
@@ -72,8 +73,9 @@ async fn heartbeat_gets_404_if_the_instance_is_missing_or_its_client_has_newer_d
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn newest_of_concurrent_registrations_is_stored() {
     let cluster = start(1).await;
     let eureka = Eureka::of(&cluster, 1);
@@ -109,8 +111,9 @@ async fn status_of_an_operator_outlasts_registrations_and_ends_with_the_instance
     assert_eq!(status().await, "UP");
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn override_up_outlasts_registrations_and_ends_with_its_deletion() {
     let cluster = start(1).await;
     let eureka = Eureka::of(&cluster, 1);
@@ -139,8 +142,9 @@ async fn override_up_outlasts_registrations_and_ends_with_its_deletion() {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn drain_after_a_registration_as_out_of_service_outlasts_the_next_status() {
     let cluster = start(1).await;
     let eureka = Eureka::of(&cluster, 1);

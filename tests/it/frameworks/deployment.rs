@@ -17,7 +17,7 @@ use quorate_tests::{
 use tokio::time::sleep;
 
 use super::Recipe;
-use crate::architecture::tree;
+use quorate_tests::tree;
 
 /// The name of all members in the manual.
 const MEMBERS: &str = "quorate.example.com";
@@ -47,7 +47,7 @@ struct Site {
 pub(super) async fn deploy(program: &str, recipe: &Recipe) {
     let built = tree::root().join("target/framework-programs").join(program);
     if !built.exists() {
-        return skip("the programs are not built: run `.ci/long frameworks`");
+        return skip("the programs are not built: run `.ci/long clients`");
     }
     let site = match Network::make(NEW) {
         Ok(network) => Site::start(network, &built).await,

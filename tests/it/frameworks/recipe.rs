@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::architecture::tree;
+use quorate_tests::tree;
 
 pub(super) struct Recipe {
     /// The commands of the administrator.

@@ -53,8 +53,9 @@ async fn atomic_batch_applies_all_writes_or_none() {
     assert_eq!(ids(&client).await, ["b", "c", "e"]);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn registrations_with_a_ttl_share_a_lease() {
     let cluster = Cluster::start(1).await;
     let lifetime = Lifetime::Ttl(LeaseTtl::default());
@@ -67,8 +68,9 @@ async fn registrations_with_a_ttl_share_a_lease() {
     );
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn concurrent_compare_and_set_has_one_winner() {
     let cluster = Cluster::start(3).await;
     let (client, web, a) = (cluster.client(), service("web"), id("a"));
@@ -86,8 +88,9 @@ async fn concurrent_compare_and_set_has_one_winner() {
     assert_condition_failed(existing.deregister(&web, &a, None).await);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn http_writes_honor_entity_tags() {
     let cluster = Cluster::start(1).await;
     let api = HttpApi::of(cluster.member(1));
@@ -121,8 +124,9 @@ async fn http_writes_honor_entity_tags() {
     assert_eq!(existing.send("DELETE", INSTANCE, "").await.ok()["existed"], true);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn unreported_check_becomes_critical_and_its_instance_is_removed() {
     let cluster = Cluster::start(1).await;
     let api = HttpApi::of(cluster.member(1));

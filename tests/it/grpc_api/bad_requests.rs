@@ -16,7 +16,7 @@ use tonic::{Code, Status, transport::Channel};
 use crate::grpc_api::wire;
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn request_one_byte_over_the_limit_is_rejected_as_too_large() {
     let cluster = Cluster::start(1).await;
     let mut raw = wire::registry(cluster.member(1)).await;
@@ -43,7 +43,7 @@ async fn request_one_byte_over_the_limit_is_rejected_as_too_large() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn invalid_message_on_a_stream_has_its_reason() {
     let cluster = Cluster::start(1).await;
     let api = wire::Api::of(cluster.member(1)).await;
@@ -58,7 +58,7 @@ async fn invalid_message_on_a_stream_has_its_reason() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn compressed_or_unfinished_request_is_refused_with_its_cause() {
     let cluster = Cluster::start(1).await;
     let stream = TcpStream::connect(cluster.addresses(1).client).await.unwrap();

@@ -1,6 +1,7 @@
 //! Log entries, syncs and bytes that operations cost. These counts are the same on every machine. `tests/allocations`
 //! counts allocations.
 
+#[cfg(feature = "long")]
 mod bytes;
 
 use std::time::Duration;

@@ -17,6 +17,7 @@ use tonic::{Code, Request, Status, transport::Channel};
 use self::write::Write;
 use crate::grpc_api::wire;
 
+#[cfg(feature = "long")]
 mod random;
 mod write;
 
@@ -33,6 +34,7 @@ const SERVICE: &str = "once";
 /// purge the log, and until then the log is sufficient.
 const SNAPSHOT_ATTEMPTS_MAX: usize = 5;
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn repeated_write_takes_effect_once_across_members_leaders_and_snapshots() {
@@ -124,8 +126,9 @@ async fn write_whose_response_was_lost_takes_effect_once_when_it_is_retried() {
     cluster.converge(SETTLED_WITHIN).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn lease_is_granted_once_per_incarnation_of_its_owner() {
     let cluster = Cluster::start(3).await;
     let first = grant(cluster.member(1), 7).await;
@@ -144,8 +147,9 @@ async fn lease_is_granted_once_per_incarnation_of_its_owner() {
     assert!(other.created && other.lease_id != first.lease_id);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn lease_reports_its_retained_outcomes_and_drops_them_when_revoked() {
     let cluster = Cluster::start(1).await;
     let member = cluster.member(1);
@@ -181,8 +185,9 @@ async fn lease_reports_its_retained_outcomes_and_drops_them_when_revoked() {
     assert_eq!(refused, (Code::NotFound, "LEASE_NOT_FOUND".to_owned()));
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn request_key_that_cannot_be_used_is_rejected_without_effect() {
     let cluster = Cluster::start(1).await;
     let member = cluster.member(1);
@@ -207,6 +212,7 @@ async fn request_key_that_cannot_be_used_is_rejected_without_effect() {
     assert_eq!(ids, ["a", "c"]);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn batch_reports_an_outcome_per_item_and_each_item_takes_effect_once() {
@@ -268,8 +274,9 @@ async fn batch_reports_an_outcome_per_item_and_each_item_takes_effect_once() {
     assert_eq!(wire::reason(&refused), "LEASE_NOT_FOUND");
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn batch_items_of_one_instance_take_effect_in_order() {
     let cluster = Cluster::start(1).await;
     let mut items = Vec::new();

@@ -68,7 +68,7 @@ async fn check_cached_response(client: &Client, after: &str) {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn cached_response_follows_every_change_of_the_service() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client().with_consistency(Consistency::Linearizable);
@@ -108,7 +108,7 @@ async fn cached_response_follows_every_change_of_the_service() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn resolve_returns_pages_of_limited_size() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client();
@@ -170,7 +170,7 @@ async fn resolve_returns_pages_of_limited_size() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn each_policy_picks_as_documented() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client();

@@ -16,8 +16,9 @@ const IN_FLIGHT: u16 = 50;
 
 const BOTH: [Consistency; 2] = [Consistency::Stale, Consistency::Linearizable];
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn thousand_instances_registered_through_a_follower_are_resolved_by_each_member() {
     let cluster = Cluster::start(3).await;
     let follower = cluster.followers().await[0];
@@ -84,8 +85,9 @@ async fn thousand_instances_registered_through_a_follower_are_resolved_by_each_m
     cluster.converge(READY_WITHIN).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn response_header_names_the_member_and_the_revision() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
@@ -122,8 +124,9 @@ async fn response_header_names_the_member_and_the_revision() {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn id_belongs_to_one_owner_and_one_incarnation_at_a_time() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client();
@@ -387,8 +390,9 @@ async fn pages_of_lists_miss_nothing_and_repeat_nothing() {
     assert_eq!(pages.concat(), expected);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn namespaces_are_isolated_from_each_other() {
     let cluster = Cluster::start(1).await;
     let namespaced = |name: &str| {

@@ -109,6 +109,7 @@ async fn check_loads(member: &Member, expected: &[(&str, Option<u32>)], busiest:
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn busiest_instance_is_never_picked_whichever_member_leads() {

@@ -102,8 +102,9 @@ async fn reflection_lists_the_services_in_both_versions() {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn member_is_serving_only_while_it_is_ready() {
     let cluster = Cluster::start(3).await;
     for service in [
@@ -151,8 +152,9 @@ async fn member_is_serving_only_while_it_is_ready() {
     );
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn unknown_method_is_rejected_as_unimplemented() {
     let cluster = Cluster::start(1).await;
     let channel = wire::channel(cluster.member(1)).await;
@@ -173,8 +175,9 @@ async fn unknown_method_is_rejected_as_unimplemented() {
 }
 
 /// `grpcurl`, if it is installed: a client that learns the whole API by reflection.
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: foreign"]
+#[ignore = "long: clients"]
 async fn grpcurl_registers_and_resolves() {
     let Ok(version) = tokio::process::Command::new("grpcurl").arg("-version").output().await else {
         return skip("grpcurl is not installed");

@@ -1,6 +1,6 @@
 //! Watchers of real processes, checked by [`checker::watches`](quorate_tests::checker::watches).
 //!
-//! `.ci/long storms` runs a small storm of faults. The full storm, and the test with a thousand watchers, take longer:
+//! `.ci/long faults` runs a small storm of faults. The full storm, and the test with a thousand watchers, take longer:
 //!
 //! ```console
 //! $ cargo build --release && export QUORATE_TEST_BINARY="$PWD/target/release/quorate" QUORATE_TEST_EVIDENCE=1
@@ -9,10 +9,14 @@
 //!
 //! `QUORATE_WATCHES_SECONDS` is the duration of the full storm (default 90).
 
+#[cfg(feature = "long")]
 mod bad_input;
 mod barrier;
+#[cfg(feature = "long")]
 mod half_close;
 mod raw_watch;
+#[cfg(feature = "long")]
 mod restored;
+#[cfg(feature = "long")]
 mod storm;
 mod watch_clients;

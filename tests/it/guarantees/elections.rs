@@ -91,7 +91,7 @@ async fn leader_stays_while_the_processors_are_saturated() {
 }
 
 #[tokio::test]
-#[ignore = "long: storms"]
+#[ignore = "long: faults"]
 async fn leader_stays_while_all_syncs_take_300_ms() {
     if let Some(tool) = missing(&["strace"]) {
         return skip(&tool);

@@ -21,6 +21,7 @@ const KILLS: usize = 2;
 /// Writes have to resume within this time after the leader is killed.
 const FAILOVER_MAX: Duration = Duration::from_secs(3);
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn writes_resume_within_three_seconds_after_the_leader_is_killed() {
@@ -53,8 +54,9 @@ async fn writes_resume_within_three_seconds_after_the_leader_is_killed() {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn no_acknowledged_write_is_lost_when_all_members_are_killed_at_once() {
     let cluster = Cluster::start(3).await;
     let load = Load::start(&cluster, WRITERS, seed());
@@ -76,6 +78,7 @@ async fn no_acknowledged_write_is_lost_when_all_members_are_killed_at_once() {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn stopped_leader_hands_over() {
@@ -101,6 +104,7 @@ async fn stopped_leader_hands_over() {
     );
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn follower_that_was_down_catches_up() {

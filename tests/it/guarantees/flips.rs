@@ -75,21 +75,21 @@ struct Content {
 }
 
 #[tokio::test]
-#[ignore = "long: power"]
+#[ignore = "long: faults"]
 async fn flipped_bit_is_detected_or_harmless() {
     let pristine = node_data("sled").await;
     flip_bits_of(pristine, "sled", "bit-flips").await;
 }
 
 #[tokio::test]
-#[ignore = "long: power"]
+#[ignore = "long: faults"]
 async fn flipped_bit_in_segments_is_detected_or_harmless() {
     let pristine = node_data("segments").await;
     flip_bits_of(pristine, "segments", "bit-flips-segments").await;
 }
 
 #[tokio::test]
-#[ignore = "long: power"]
+#[ignore = "long: faults"]
 async fn flipped_bit_in_segments_at_the_newest_feature_level_is_detected_or_harmless() {
     let pristine = node_data("segments").await;
     append_at_the_newest_level(&pristine.path().join("data")).await;
@@ -135,7 +135,7 @@ async fn flip_bits_of(pristine: TempDir, data: &str, evidence_name: &'static str
 
 /// The directory of a joining node has one file that those of members do not have.
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn every_flipped_bit_in_the_file_of_a_joining_node_is_detected() {
     let mut cluster = Cluster::empty();
     let nonce = cluster.join(&[2]).data().join("JOIN");

@@ -36,7 +36,7 @@ const VICTIM: u64 = 2;
 const SERVICE: &str = "growing";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: power"]
+#[ignore = "long: faults"]
 async fn full_disk_makes_the_cluster_read_only_and_loses_nothing() {
     let volume = match Volume::mount(VOLUME_MIB) {
         Ok(volume) => volume,
@@ -119,7 +119,7 @@ async fn full_disk_makes_the_cluster_read_only_and_loses_nothing() {
 }
 
 #[tokio::test]
-#[ignore = "long: power"]
+#[ignore = "long: faults"]
 async fn leader_with_a_full_disk_hands_over_stops_no_write_and_alone_can_stop() {
     let volume = match Volume::mount(VOLUME_MIB) {
         Ok(volume) => volume,

@@ -50,13 +50,13 @@ macro_rules! scenarios {
             use super::*;
 
             #[tokio::test]
-            #[ignore = "long: partial"]
+            #[ignore = "long: faults"]
             async fn with_three_members() {
                 run(3, $($argument),+).await;
             }
 
             #[tokio::test]
-            #[ignore = "long: partial"]
+            #[ignore = "long: faults"]
             async fn with_five_members() {
                 run(5, $($argument),+).await;
             }
@@ -89,7 +89,7 @@ scenarios! {
 
 /// The chosen member works with a majority, but with fewer voters than the previous leader.
 #[tokio::test]
-#[ignore = "long: partial"]
+#[ignore = "long: faults"]
 async fn transfer_by_an_operator_is_not_undone() {
     let mut testbed = match Testbed::start(3, Follower).await {
         Ok(testbed) => testbed,

@@ -45,7 +45,7 @@ struct Tally {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: power"]
+#[ignore = "long: faults"]
 async fn acknowledged_writes_survive_a_power_cut_of_all_disks() {
     let cuts = env::var("QUORATE_TEST_POWER_CUTS").map_or(CUTS, |cuts| cuts.parse().unwrap());
     let seed = seed();
@@ -146,7 +146,7 @@ fn cut_power(cluster: &Cluster, disks: &[PowerDisk], rng: &mut SmallRng) {
 }
 
 #[test]
-#[ignore = "long: power"]
+#[ignore = "long: faults"]
 fn disk_without_power_loses_unsynced_data_and_nothing_else() {
     let disk = match PowerDisk::make(16) {
         Ok(disk) => disk,

@@ -86,7 +86,7 @@ struct Recording {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: power"]
+#[ignore = "long: faults"]
 async fn no_acknowledged_write_of_real_nodes_is_lost_to_a_power_cut() {
     let images = env::var("QUORATE_TEST_POWER_IMAGES").map_or(IMAGES, |images| images.parse().unwrap());
     let seed = seed();
@@ -124,7 +124,7 @@ async fn no_acknowledged_write_of_real_nodes_is_lost_to_a_power_cut() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: power"]
+#[ignore = "long: faults"]
 async fn nodes_that_acknowledge_without_fdatasync_fail_the_check() {
     let mut rng = StdRng::seed_from_u64(seed());
     let Some(recording) = Recording::make(PLANTED_IMAGES, &mut rng).await else {
@@ -247,7 +247,7 @@ fn build_recorder(into: &Path) -> Option<PathBuf> {
     let mut cc = Command::new("cc");
     cc.args(["-shared", "-fPIC", "-O1", "-o"])
         .arg(&library)
-        .arg(crate::architecture::tree::root().join(RECORDER))
+        .arg(quorate_tests::tree::root().join(RECORDER))
         .arg("-ldl");
     match cc.output() {
         Ok(output) if output.status.success() => Some(library),

@@ -23,7 +23,7 @@ const WRITES_PER_KILL: usize = 300;
 const SNAPSHOT_ATTEMPTS_MAX: usize = 5;
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn follower_that_missed_purged_entries_installs_a_snapshot() {
     let cluster = Cluster::start_with(3, FREQUENT_SNAPSHOTS).await;
     let follower = cluster.followers().await[0];

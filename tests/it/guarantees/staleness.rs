@@ -85,7 +85,7 @@ struct Shared {
 }
 
 #[tokio::test]
-#[ignore = "long: storms"]
+#[ignore = "long: faults"]
 async fn no_response_is_staler_than_reported_or_older_than_requested() {
     let cluster = Cluster::start(3).await;
     let seed = seed();

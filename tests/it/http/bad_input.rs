@@ -177,8 +177,9 @@ async fn bad_requests_fail_with_a_reason_and_change_nothing() {
     assert_eq!(revision(&http).await, before);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn requests_work_as_people_send_them() {
     let cluster = Cluster::start(1).await;
     let http = HttpApi::of(cluster.member(1));
@@ -203,8 +204,9 @@ async fn requests_work_as_people_send_them() {
     assert_eq!(http.send("HEAD", "/v1/services", "").await.status, 200);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn error_reaches_clients_that_send_a_too_long_body_before_they_read() {
     let cluster = Cluster::start(1).await;
     let address = cluster.member(1).addresses().client.to_string();
@@ -225,8 +227,9 @@ async fn error_reaches_clients_that_send_a_too_long_body_before_they_read() {
     assert!(response.contains("REQUEST_TOO_LARGE"), "{response}");
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: routes"]
+#[ignore = "long: limits"]
 async fn slow_body_is_refused_in_time() {
     let cluster = Cluster::start(1).await;
     let http = HttpApi::of(cluster.member(1));

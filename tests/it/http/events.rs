@@ -26,7 +26,7 @@ fn ids(event: &Event) -> Vec<String> {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn stream_resumes_on_another_member_without_losing_or_repeating_changes() {
     let cluster = Cluster::start(3).await;
     let http = HttpApi::of(cluster.member(1));
@@ -52,7 +52,7 @@ async fn stream_resumes_on_another_member_without_losing_or_repeating_changes() 
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn open_streams_do_not_delay_a_drain_that_waits_for_watchers() {
     let cluster = Cluster::start(1).await;
     let http = HttpApi::of(cluster.member(1));
@@ -74,7 +74,7 @@ async fn open_streams_do_not_delay_a_drain_that_waits_for_watchers() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn writes_do_not_wait_for_a_watch_that_its_client_has_ended() {
     let cluster = Cluster::start(1).await;
     let http = HttpApi::of(cluster.member(1));
@@ -95,7 +95,7 @@ async fn writes_do_not_wait_for_a_watch_that_its_client_has_ended() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn writes_do_not_wait_for_a_closed_page() {
     let cluster = Cluster::start(1).await;
     let http = HttpApi::of(cluster.member(1));

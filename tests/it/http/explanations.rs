@@ -68,7 +68,7 @@ async fn register_random_instances(http: &HttpApi) {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn included_instances_equal_those_of_a_resolve() {
     let cluster = Cluster::start(1).await;
     let http = HttpApi::of(cluster.member(1));
@@ -104,7 +104,7 @@ async fn included_instances_equal_those_of_a_resolve() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn lapsed_instances_are_explained_by_their_lease_or_their_guard() {
     let cluster = Cluster::start(1).await;
     let http = HttpApi::of(cluster.member(1));

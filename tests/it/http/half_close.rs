@@ -25,7 +25,7 @@ async fn send_and_close(cluster: &Cluster, request: &str) -> String {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn client_that_half_closes_gets_its_responses() {
     let cluster = Cluster::start(1).await;
     let head = format!(
@@ -48,7 +48,7 @@ async fn client_that_half_closes_gets_its_responses() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn write_whose_client_gave_up_during_a_pause_of_the_member_has_no_effect() {
     let cluster = Cluster::start(1).await;
     let member = cluster.member(1);
@@ -69,7 +69,7 @@ async fn write_whose_client_gave_up_during_a_pause_of_the_member_has_no_effect()
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn client_that_disconnects_frees_its_idle_watch() {
     let cluster = Cluster::start(1).await;
     let http = HttpApi::of(cluster.member(1));

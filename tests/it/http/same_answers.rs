@@ -179,6 +179,7 @@ async fn assert_reads(cluster: &Cluster, writer: Api, expected: &[String]) {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn members_read_their_own_writes_at_once() {

@@ -41,7 +41,7 @@ async fn send(http: &HttpApi, path: &str, body: Value) -> Reply {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn programs_register_send_heartbeats_and_are_found() {
     let cluster = Cluster::start(3).await;
     let http = HttpApi::of(cluster.member(1));
@@ -109,7 +109,7 @@ async fn called_services() -> (Cluster, HttpApi, SocketAddr, Arc<Mutex<Vec<Strin
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn invocations_reach_registered_available_instances_only() {
     let (_cluster, http, orders, requests) = called_services().await;
     let query = r#"{"conditions":[{"name":"orders"}]}"#;
@@ -159,7 +159,7 @@ async fn invocations_reach_registered_available_instances_only() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn responses_of_several_services_have_the_order_of_the_request_and_can_be_combined() {
     let (_cluster, http, _, _) = called_services().await;
     let list = json!({ "service_metadata_list": [{ "name": "orders" }, { "name": "broken" }, { "name": "orders" }] });
@@ -178,7 +178,7 @@ async fn responses_of_several_services_have_the_order_of_the_request_and_can_be_
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn instances_in_refused_networks_are_not_called() {
     // Unlike the members of other tests, this one refuses loopback addresses, as by default.
     let server = SingleServer::new();
@@ -195,7 +195,7 @@ async fn instances_in_refused_networks_are_not_called() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn instances_are_not_called_without_allow_invoke() {
     let cluster = Cluster::start(1).await;
     let http = HttpApi::of(cluster.member(1));

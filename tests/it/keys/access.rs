@@ -28,7 +28,7 @@ async fn store_of(admin: &Store, role: &str, rules: &[&str]) -> Store {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn lists_and_watches_contain_only_readable_keys() {
     let cluster = Cluster::start(1).await;
     let admin = Store(enforce(&cluster).await);
@@ -73,7 +73,7 @@ async fn lists_and_watches_contain_only_readable_keys() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn write_needs_rules_for_all_its_keys_and_conditions() {
     let cluster = Cluster::start(1).await;
     let admin = Store(enforce(&cluster).await);
@@ -107,7 +107,7 @@ async fn write_needs_rules_for_all_its_keys_and_conditions() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn watch_ends_before_it_sends_a_key_that_the_caller_may_no_longer_read() {
     let cluster = Cluster::start(1).await;
     let admin = Store(enforce(&cluster).await);
@@ -143,7 +143,7 @@ async fn watch_ends_before_it_sends_a_key_that_the_caller_may_no_longer_read() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn watch_receives_the_keys_that_a_new_rule_makes_readable() {
     let cluster = Cluster::start(1).await;
     let admin = Store(enforce(&cluster).await);
@@ -159,7 +159,7 @@ async fn watch_receives_the_keys_that_a_new_rule_makes_readable() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn strict_lease_is_used_only_by_callers_that_may_write_its_keys() {
     let cluster = Cluster::start(1).await;
     let admin = Store(enforce(&cluster).await);
@@ -205,7 +205,7 @@ async fn strict_lease_is_used_only_by_callers_that_may_write_its_keys() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn snapshot_with_any_trace_of_a_key_needs_the_rule_to_read_all_keys() {
     let cluster = Cluster::start(1).await;
     let admin = Store(enforce(&cluster).await);
@@ -224,7 +224,7 @@ async fn snapshot_with_any_trace_of_a_key_needs_the_rule_to_read_all_keys() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn token_with_only_a_rule_for_keys_writes_long_values_which_no_audit_or_log_contains() {
     // A value, and the same in base64.
     const SECRET: [&str; 2] = ["hunter2hunter", "aHVudGVyMmh1bnRlcg=="];

@@ -1,6 +1,8 @@
 //! Reads and writes of keys over gRPC.
 
+#[cfg(feature = "long")]
 mod large;
+#[cfg(feature = "long")]
 mod locks;
 
 use quorate_proto::registry::{self as pb, transact_request::condition::Requires};
@@ -62,8 +64,9 @@ async fn key_has_its_value_flags_and_revisions_and_an_equal_write_changes_nothin
     assert_eq!(store.entry("a").await, expected);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn pages_end_at_their_size_or_at_1_mib_and_contain_each_key_once() {
     let cluster = Cluster::start(1).await;
     let store = Store::of(cluster.member(1)).await;
@@ -146,8 +149,9 @@ async fn invalid_writes_are_rejected_with_the_name_of_the_field() {
     assert_eq!(store.listed("").await, ["apple=1"]);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn history_has_deletions_and_rollbacks_until_it_is_purged() {
     let cluster = Cluster::start(1).await;
     let store = Store::of(cluster.member(1)).await;

@@ -141,6 +141,7 @@ async fn keys_are_written_read_and_rolled_back_in_their_namespace() {
     assert_eq!((store.keys, store.versions, store.max_bytes), (0, 0, 1 << 20));
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn list_of_several_pages_is_of_one_revision_unless_the_history_is_gone() {
@@ -175,8 +176,9 @@ async fn list_of_several_pages_is_of_one_revision_unless_the_history_is_gone() {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn write_takes_effect_once_after_a_lost_response_and_is_not_repeated_without_its_lease() {
     let cluster = Cluster::start(1).await;
     let (direct, (client, proxies)) = (cluster.client(), behind_proxies(&cluster));
@@ -219,8 +221,9 @@ async fn write_takes_effect_once_after_a_lost_response_and_is_not_repeated_witho
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn watcher_cache_and_lock_continue_through_broken_connections_and_a_new_leader() {
     let cluster = Cluster::start(3).await;
     let (client, proxies) = behind_proxies(&cluster);
@@ -258,8 +261,9 @@ async fn watcher_cache_and_lock_continue_through_broken_connections_and_a_new_le
     held.release().await.unwrap();
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn barrier_waits_for_each_watcher_until_it_acknowledges_or_ends() {
     let cluster = Cluster::start(1).await;
     let keys = keys_of(&cluster.client());
@@ -292,8 +296,9 @@ async fn barrier_waits_for_each_watcher_until_it_acknowledges_or_ends() {
     assert_eq!(propagated(&keys, "3", 10_000).await, Propagation::default());
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn watcher_that_falls_behind_leaves_its_stream_and_catches_up() {
     let cluster = Cluster::start(1).await;
     let keys = keys_of(&cluster.client());
@@ -318,8 +323,9 @@ async fn watcher_that_falls_behind_leaves_its_stream_and_catches_up() {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn lock_passes_to_a_waiter_whose_lease_was_revoked_and_leaves_no_lease() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client();
@@ -378,8 +384,9 @@ async fn lock_is_renewed_and_is_lost_before_the_next_holder_gets_it() {
     assert_eq!(holder.unwrap().token, second.token());
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn broken_lock_is_lost_at_the_next_renewal() {
     let cluster = Cluster::start(1).await;
     let keys = keys_of(&cluster.client());
@@ -406,8 +413,9 @@ impl Clock for SuspendedClock {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn lock_is_renewed_after_a_short_suspension_of_the_machine_and_lost_after_a_long_one() {
     let (cluster, clock) = (Cluster::start(1).await, Arc::new(SuspendedClock::default()));
     let client = cluster.client_builder(0).clock(clock.clone()).build().unwrap();
@@ -441,8 +449,9 @@ async fn lock_of_a_paused_runtime_is_not_held_once_it_has_another_holder() {
     assert_eq!(are_held, (false, true));
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn token_with_only_key_rules_writes_and_locks_and_its_cache_recovers_from_a_denial() {
     let cluster = Cluster::start(1).await;
     let open = cluster.client();
@@ -492,8 +501,9 @@ async fn token_with_only_key_rules_writes_and_locks_and_its_cache_recovers_from_
     assert_eq!((cache.entries(), cache.failure()), (Vec::new(), None));
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn example_prints_each_state_of_its_cache() {
     let cluster = Cluster::start(1).await;
     let finished = run_example("keys", &cluster.member(1).addresses().client.to_string()).await;

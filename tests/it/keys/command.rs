@@ -67,8 +67,9 @@ async fn values_pass_unchanged_through_files_and_pipes() {
     endless.exited_with(2).assert_stderr_line(&["/dev/zero", "524288"]);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn deletion_that_cannot_be_undone_needs_a_confirmation() {
     let cluster = Cluster::start(1).await;
     write(&cluster, "key put vault/keyring secret").await;
@@ -82,8 +83,9 @@ async fn deletion_that_cannot_be_undone_needs_a_confirmation() {
     );
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn conditional_writes_change_nothing_if_the_key_has_changed() {
     let cluster = Cluster::start(1).await;
     let first = write(&cluster, "key put a 1 --if-revision 0").await;
@@ -105,8 +107,9 @@ async fn conditional_writes_change_nothing_if_the_key_has_changed() {
     missing.assert_stderr_line(&["no key begins with \"a/\""]);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn rollback_has_a_dry_run_spares_neighbours_and_warns_of_unknown_keys() {
     let cluster = Cluster::start(1).await;
     let good = write(&cluster, "key put shop/pool 20").await;
@@ -245,8 +248,9 @@ async fn edit_keeps_the_text_if_another_client_has_changed_the_key() {
     assert_eq!(ok(&cluster, "key get port").await, "82");
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn import_is_one_transaction_if_it_fits_and_export_returns_the_same_keys() {
     let cluster = Cluster::start(1).await;
     let element = |number| json!({"key": format!("k/{number:04}"), "flags": u64::MAX, "value": "AP8="});
@@ -277,8 +281,9 @@ async fn import_is_one_transaction_if_it_fits_and_export_returns_the_same_keys()
     assert_eq!(json(&cluster, "key export").await, json!([]));
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn import_changes_nothing_unless_all_its_transactions_fit() {
     let cluster = Cluster::start(1).await;
     let element = |number| json!({"key": format!("k/{number:04}"), "value": "AP8="});
@@ -290,8 +295,9 @@ async fn import_changes_nothing_unless_all_its_transactions_fit() {
     assert_eq!(json(&cluster, "key export").await, json!([]));
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn import_warns_of_a_repeated_key() {
     let cluster = Cluster::start(1).await;
     let elements = r#"[{"key": "a", "value": "MQ=="}, {"key": "b", "value": ""}, {"key": "a", "value": "Mg=="}]"#;
@@ -301,8 +307,9 @@ async fn import_warns_of_a_repeated_key() {
     assert_eq!(ok(&cluster, "key get a").await, "2");
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn export_reports_keys_that_the_token_may_not_read() {
     let cluster = Cluster::start(1).await;
     ok(&cluster, "key put app/db/host 1").await;
@@ -324,6 +331,7 @@ async fn export_reports_keys_that_the_token_may_not_read() {
     assert_eq!(none.stdout, "");
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn export_succeeds_while_a_follower_hangs() {
@@ -333,8 +341,9 @@ async fn export_succeeds_while_a_follower_hangs() {
     assert_eq!(ok(&cluster, "key export").await, "[]\n");
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn wait_after_a_restart_reports_its_limit_and_its_reason() {
     let cluster = Cluster::start(1).await;
     cluster.member(1).restart();
@@ -374,8 +383,9 @@ async fn export_to_a_directory_writes_all_keys_or_none() {
     assert_eq!(json(&cluster, "key export copy/").await, expected);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn role_set_removes_and_lists_the_rules_for_keys_that_it_omits() {
     let cluster = Cluster::start(1).await;
     let set = async |arguments: &[&str]| {

@@ -25,7 +25,7 @@ const TTL: Duration = Duration::from_secs(5);
 const RENEWALS_MIN: u64 = 4 * 3 * LEASES as u64;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: storms"]
+#[ignore = "long: faults"]
 async fn no_lease_lapses_and_the_leader_stays_while_the_longest_values_are_written() {
     let cluster = Cluster::start(3).await;
     let holders = LeaseHolders::start(&cluster, "web", LEASES, TTL).await;

@@ -58,8 +58,9 @@ async fn value_is_base64_in_json_and_the_body_itself_with_raw() {
     assert!(String::from_utf8_lossy(&metrics).contains("\nquorate_keys 1\n"));
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn keys_in_paths_are_decoded_once_and_never_normalized() {
     let cluster = Cluster::start(1).await;
     let (http, store) = (HttpApi::of(cluster.member(1)), Store::of(cluster.member(1)).await);
@@ -102,8 +103,9 @@ async fn keys_in_paths_are_decoded_once_and_never_normalized() {
     assert_eq!(names(&http.get("/v1/keys/").await.ok()).len(), keys.len() - 1);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn entity_tag_makes_writes_conditional() {
     let cluster = Cluster::start(1).await;
     let http = HttpApi::of(cluster.member(1));
@@ -134,8 +136,9 @@ async fn entity_tag_makes_writes_conditional() {
     assert_eq!(write("DELETE", "if-match", "*").await, 200);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn transactions_lists_and_history_apply_to_the_namespace_of_the_path() {
     let cluster = Cluster::start(1).await;
     let http = HttpApi::of(cluster.member(1));
@@ -221,8 +224,9 @@ async fn lock_is_acquired_listed_renewed_and_released() {
     assert!(send(&http, "PUT", "/v1/locks/jobs/a", waiting).await["token"].as_u64() > token.as_u64());
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn write_with_an_empty_prefix_or_condition_is_refused() {
     let cluster = Cluster::start(1).await;
     let http = HttpApi::of(cluster.member(1));
@@ -251,8 +255,9 @@ async fn write_with_an_empty_prefix_or_condition_is_refused() {
     assert_eq!(http.get("/v1/key-store").await.ok()["depths"][0]["prefix"], "vault/");
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn events_resume_from_the_last_id_and_acknowledge_propagation() {
     const PATH: &str = "/v1/watch/keys?prefix=app/";
     let cluster = Cluster::start(1).await;

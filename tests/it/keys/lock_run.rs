@@ -126,8 +126,9 @@ async fn exit_code_of_the_command_is_returned_and_the_lock_released() {
     cluster.run(&["lock", "break", "job"]).await.exited_with(3);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn lock_of_consul_with_the_same_name_causes_a_warning() {
     let cluster = Cluster::start(1).await;
     let runner = Runner::new(&cluster);
@@ -139,8 +140,9 @@ async fn lock_of_consul_with_the_same_name_causes_a_warning() {
     assert!(warned.contains(expected), "{warned}");
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn held_lock_keeps_others_out_and_signals_reach_the_command() {
     let cluster = Cluster::start(1).await;
     let runner = Runner::new(&cluster);
@@ -171,8 +173,9 @@ async fn held_lock_keeps_others_out_and_signals_reach_the_command() {
     runner.run("--no-wait", "true").await.exited_with(0);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn broken_lock_ends_the_command_and_its_children() {
     let cluster = Cluster::start(1).await;
     let (mut holder, child) = Runner::new(&cluster).start("holder", "--ttl=3s", STUBBORN).await;
@@ -182,8 +185,9 @@ async fn broken_lock_ends_the_command_and_its_children() {
     assert!(!exists(&child), "a child of the command runs without the lock");
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn killed_lock_run_takes_the_command_and_its_children_with_it() {
     let cluster = Cluster::start(1).await;
     let (mut holder, child) = Runner::new(&cluster).start("holder", "--ttl=15s", STUBBORN).await;
@@ -195,6 +199,7 @@ async fn killed_lock_run_takes_the_command_and_its_children_with_it() {
     .await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn command_outlasts_the_ttl_but_ends_while_lock_run_is_paused() {
@@ -214,8 +219,9 @@ async fn command_outlasts_the_ttl_but_ends_while_lock_run_is_paused() {
     assert_exit(&mut holder, LOST).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn children_that_outlive_the_command_are_ended_before_the_release() {
     let cluster = Cluster::start(1).await;
     let runner = Runner::new(&cluster);
@@ -228,8 +234,9 @@ async fn children_that_outlive_the_command_are_ended_before_the_release() {
     assert_exit(&mut holder, 7).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn command_gets_the_standard_input_and_its_filter_gets_all_output() {
     let cluster = Cluster::start(1).await;
     let (binary, endpoints) = (binary_under_test().display(), Runner::new(&cluster).endpoints);
@@ -314,6 +321,7 @@ async fn pause_holder(runner: &Runner<'_>, increments: &RefCell<Increments>, nam
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn counter_of_ten_processes_is_exact_while_holders_are_paused_and_leaders_killed() {

@@ -12,7 +12,7 @@ use super::calls::{
 };
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn watch_sends_the_state_and_then_one_batch_for_each_transaction() {
     let cluster = Cluster::start(1).await;
     let store = Store::of(cluster.member(1)).await;
@@ -65,7 +65,7 @@ async fn watch_sends_the_state_and_then_one_batch_for_each_transaction() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn watch_resumes_on_another_member_without_losing_or_repeating_changes() {
     let cluster = Cluster::start(3).await;
     let (writer, followers) = (Store::of(cluster.leader().await).await, cluster.followers().await);
@@ -98,7 +98,7 @@ async fn watch_resumes_on_another_member_without_losing_or_repeating_changes() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn watch_that_resumes_from_before_a_purge_does_not_receive_the_purged_value() {
     let cluster = Cluster::start(1).await;
     let store = Store::of(cluster.member(1)).await;
@@ -122,7 +122,7 @@ async fn watch_that_resumes_from_before_a_purge_does_not_receive_the_purged_valu
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn watch_that_resumes_does_not_receive_a_replaced_value_of_a_key_without_history() {
     let cluster = Cluster::start(1).await;
     let store = Store::of(cluster.member(1)).await;
@@ -139,7 +139,7 @@ async fn watch_that_resumes_does_not_receive_a_replaced_value_of_a_key_without_h
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn propagation_waits_for_the_watchers_of_the_key_on_all_members() {
     let cluster = Cluster::start(2).await;
     let (writer, other) = (Store::of(cluster.member(1)).await, Store::of(cluster.member(2)).await);

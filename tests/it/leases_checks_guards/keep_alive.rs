@@ -88,7 +88,7 @@ async fn registration_follows_the_cluster_to_entirely_new_members() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn command_renews_its_registration_until_sigterm() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client();
@@ -129,7 +129,7 @@ async fn command_renews_its_registration_until_sigterm() {
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn command_keeps_one_connection() {
     let cluster = Cluster::start(1).await;
     let address = cluster.member(1).addresses().client;

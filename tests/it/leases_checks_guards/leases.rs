@@ -1,9 +1,13 @@
 //! Leases on real processes: those that are renewed stay live, and others lapse in time, even if leaders change.
 
+#[cfg(feature = "long")]
 mod at_scale;
+#[cfg(feature = "long")]
 mod guards;
 mod pauses;
+#[cfg(feature = "long")]
 mod streams;
+#[cfg(feature = "long")]
 mod unguarded;
 
 use std::time::Duration;
@@ -121,6 +125,7 @@ async fn lease_lapses_without_renewals_is_revived_by_one_and_expires_in_the_end(
     assert_eq!(renew(&client, lease).await, Renewal::Unknown);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn registration_with_a_ttl_stays_live_while_it_is_repeated() {
@@ -158,6 +163,7 @@ async fn registration_with_a_ttl_stays_live_while_it_is_repeated() {
     .await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn renewed_leases_survive_killed_leaders_and_others_lapse_in_time() {

@@ -230,7 +230,7 @@ async fn failing_instance_is_unavailable_in_time_until_it_recovers() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn invalid_certificate_is_rejected() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client();

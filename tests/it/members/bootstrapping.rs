@@ -10,6 +10,7 @@ use quorate_tests::{
 
 use crate::http::client::HttpApi;
 
+#[cfg(feature = "long")]
 mod one_name;
 
 /// The flag `--peers` with the first `count` nodes, which is the same for each of them.
@@ -29,8 +30,9 @@ pub(crate) async fn wait_for_log(member: &Member, words: &str) {
     .await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn nodes_with_the_same_configuration_form_one_cluster() {
     for bootstrap in [false, true] {
         let mut cluster = Cluster::empty();
@@ -53,6 +55,7 @@ async fn nodes_with_the_same_configuration_form_one_cluster() {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn nodes_wait_for_a_silent_peer_before_they_bootstrap_a_cluster() {
@@ -83,6 +86,7 @@ async fn nodes_wait_for_a_silent_peer_before_they_bootstrap_a_cluster() {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn listed_node_that_lost_its_data_creates_no_cluster_beside_an_unlisted_member() {
@@ -116,8 +120,9 @@ async fn listed_node_that_lost_its_data_creates_no_cluster_beside_an_unlisted_me
     tokio::join!(start(false), start(true));
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn bootstrapping_node_that_lost_its_data_creates_no_second_cluster() {
     let mut cluster = Cluster::empty();
     let flags = [peers(&cluster, 3), "--bootstrap".to_owned()];
@@ -162,6 +167,7 @@ async fn bootstrapping_node_that_lost_its_data_creates_no_second_cluster() {
     assert_eq!(found.value.instances.len(), 1);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn only_member_of_a_cluster_stops_when_a_peer_belongs_to_another() {
@@ -194,6 +200,7 @@ async fn only_member_of_a_cluster_stops_when_a_peer_belongs_to_another() {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn healthy_cluster_continues_when_a_peer_bootstraps_another() {
@@ -222,6 +229,7 @@ async fn healthy_cluster_continues_when_a_peer_bootstraps_another() {
     assert!(first.is_running(), "a member without a quorum keeps running");
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn copied_data_directory_is_rejected_whichever_process_starts_first() {

@@ -29,8 +29,9 @@ async fn only_voter_and_unknown_members_cannot_stop() {
     assert_no(&cluster, "--zone=a", 3, &["no member has the zone a"]).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: spares"]
+#[ignore = "long: clusters"]
 async fn no_member_can_stop_directly_after_the_failure_of_another_one() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await.id().to_string();
@@ -51,8 +52,9 @@ async fn no_member_can_stop_directly_after_the_failure_of_another_one() {
     assert!(matches!(isolated.code(), Some(1 | 4)), "{}", isolated.stderr);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: spares"]
+#[ignore = "long: clusters"]
 async fn status_and_changes_report_whether_the_loss_of_a_zone_is_survived() {
     let mut cluster = Cluster::empty();
     let join = format!("--join={}", cluster.addresses(1).peer);

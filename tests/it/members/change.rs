@@ -52,6 +52,7 @@ fn number(id: MemberId) -> String {
     id.get().to_string()
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn added_member_id_is_reserved_for_its_node() {
@@ -89,8 +90,9 @@ async fn added_member_id_is_reserved_for_its_node() {
     cluster.assert_no_lost_writes(&history).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn adding_a_member_with_wait_returns_once_it_votes() {
     let mut cluster = Cluster::start(1).await;
     let addresses = cluster.addresses(2);
@@ -127,6 +129,7 @@ async fn adding_a_member_with_wait_times_out_if_its_node_does_not_join() {
     assert!(added.contains("reserved member id 3"), "{added}");
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn leader_is_removed_under_load_and_its_process_exits() {
@@ -163,6 +166,7 @@ async fn leader_is_removed_under_load_and_its_process_exits() {
         .exited_with(3);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn demoted_member_stays_a_learner_until_it_is_promoted() {
@@ -191,6 +195,7 @@ async fn demoted_member_stays_a_learner_until_it_is_promoted() {
     cluster.assert_no_lost_writes(&history).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn leadership_is_transferred_20_times_under_load() {
@@ -220,6 +225,7 @@ async fn leadership_is_transferred_20_times_under_load() {
     assert_eq!(unknown, 0, "a transfer leaves no write with an unknown outcome");
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn change_that_would_cost_the_quorum_is_rejected_with_reason_and_solution() {
@@ -268,8 +274,9 @@ async fn change_that_would_cost_the_quorum_is_rejected_with_reason_and_solution(
     cluster.assert_no_lost_writes(&history).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn membership_does_not_change_without_a_quorum() {
     let cluster = Cluster::start(2).await;
     let follower = cluster.followers().await[0];
@@ -291,6 +298,7 @@ async fn membership_does_not_change_without_a_quorum() {
     wait_for_voters(&cluster, &[1, 2]).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn change_that_its_leader_could_not_finish_is_finished_by_the_next() {

@@ -19,7 +19,7 @@ const GRACEFUL_GAP_MAX: Duration = Duration::from_secs(1);
 const TRANSFERS: usize = 5;
 
 #[tokio::test]
-#[ignore = "long: storms"]
+#[ignore = "long: faults"]
 async fn sessions_survive_joins_replacements_demotions_and_removals() {
     let mut cluster = Cluster::start(3).await;
     let workers = SessionWorkers::start(&cluster, WORKERS, seed()).await;
@@ -66,7 +66,7 @@ async fn sessions_survive_joins_replacements_demotions_and_removals() {
 }
 
 #[tokio::test]
-#[ignore = "long: storms"]
+#[ignore = "long: faults"]
 async fn sessions_survive_leader_transfers_and_rolling_restarts() {
     let cluster = Cluster::start(3).await;
     let workers = SessionWorkers::start(&cluster, WORKERS, seed()).await;

@@ -6,7 +6,7 @@ use quorate_client::Role;
 use quorate_tests::{Cluster, READY_WITHIN, ensure, eventually, id, parts, registration, service};
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn members_join_in_order_and_are_promoted() {
     let cluster = Cluster::start(3).await;
     let response = cluster.leader().await.status().await.unwrap();
@@ -36,7 +36,7 @@ async fn members_join_in_order_and_are_promoted() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn node_that_is_killed_while_it_joins_keeps_its_id() {
     let mut cluster = Cluster::start(1).await;
     cluster.join(&[1]);

@@ -29,8 +29,9 @@ async fn keep_removes_nothing_unless_all_listed_members_respond() {
     wait_for_members(&cluster, &[1, 2, 3]).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn keep_contacts_no_member_unless_the_list_is_shorter() {
     let cluster = Cluster::empty();
     let (kept, endpoint) = (addresses(&cluster, &[1, 2, 3]), cluster.addresses(1).client.to_string());
@@ -62,6 +63,7 @@ async fn keep_contacts_no_member_unless_the_list_is_shorter() {
     run(first).await.exited_with(0);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn member_that_restarts_during_a_shrink_regains_no_vote() {
@@ -94,6 +96,7 @@ async fn member_that_restarts_during_a_shrink_regains_no_vote() {
     wait_for_members(&cluster, &[id]).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn keep_removes_dead_voters_first_and_its_only_endpoint_last() {

@@ -15,6 +15,7 @@ async fn wait_for_names(cluster: &Cluster, expected: &[&str]) {
     .await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn members_are_shown_replaced_and_removed_by_name() {

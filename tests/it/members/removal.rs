@@ -22,7 +22,7 @@ async fn wait_for_queries(cluster: &Cluster, number: u64) {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn member_that_is_removed_while_it_is_down_learns_it_when_it_starts() {
     let cluster = Cluster::start(3).await;
     let removed = cluster.followers().await[0].number();
@@ -51,7 +51,7 @@ async fn member_that_is_removed_while_it_is_down_learns_it_when_it_starts() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn removed_learner_exits() {
     let mut cluster = Cluster::start(1).await;
     let flags = [

@@ -36,6 +36,7 @@ fn join_flag(cluster: &Cluster, through: u64) -> String {
     format!("--join={}", cluster.member(through).addresses().peer)
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn node_replaces_a_dead_member_at_another_address() {
@@ -58,18 +59,13 @@ async fn node_replaces_a_dead_member_at_another_address() {
     cluster.assert_no_lost_writes(&history).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn node_gives_up_replacing_a_running_member_also_after_its_restart() {
     replace_running_member(&ProcessEnvironment::default()).await;
 }
 
-#[tokio::test]
-#[ignore = "long: upgrades"]
-async fn node_gives_up_replacing_a_running_member_of_each_release() {
-    let Some(release) = Release::last() else { return };
-    replace_running_member(&release.environment()).await;
-}
 
 async fn replace_running_member(environment: &ProcessEnvironment) {
     let mut cluster = Cluster::empty();
@@ -105,6 +101,7 @@ async fn replace_running_member(environment: &ProcessEnvironment) {
     wait_for_members(&cluster, &ids).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn operator_replaces_a_dead_member_and_the_leader_by_members_that_have_joined() {

@@ -126,7 +126,7 @@ async fn kill_first_voters(cluster: &mut Cluster, load: &Load) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: spares"]
+#[ignore = "long: clusters"]
 async fn writes_leases_and_locks_survive_the_death_of_all_three_voters_in_turn() {
     let mut cluster = start(SHORT_DELAY).await;
     let holders = LeaseHolders::start(&cluster, "held", 10, TTL).await;
@@ -160,7 +160,7 @@ async fn writes_leases_and_locks_survive_the_death_of_all_three_voters_in_turn()
 }
 
 #[tokio::test]
-#[ignore = "long: spares"]
+#[ignore = "long: clusters"]
 async fn dead_voter_keeps_its_vote_beside_a_learner_until_a_spare_joins() {
     let mut cluster = Cluster::start_with(3, &configuration(SHORT_DELAY)).await;
     join(&mut cluster, &["--learner"]).await;
@@ -171,7 +171,7 @@ async fn dead_voter_keeps_its_vote_beside_a_learner_until_a_spare_joins() {
 }
 
 #[tokio::test]
-#[ignore = "long: spares"]
+#[ignore = "long: clusters"]
 async fn status_names_the_full_disk_of_a_spare_and_the_blocked_replacement() {
     let mut cluster = Cluster::start_with(3, &configuration(SHORT_DELAY)).await;
     join(&mut cluster, &["--spare"]).await;
@@ -187,7 +187,7 @@ async fn status_names_the_full_disk_of_a_spare_and_the_blocked_replacement() {
 }
 
 #[tokio::test]
-#[ignore = "long: spares"]
+#[ignore = "long: clusters"]
 async fn voter_without_disk_space_loses_its_vote_and_gets_none_until_it_has_space() {
     let mut cluster = Cluster::start_with(3, &configuration(SHORT_DELAY)).await;
     join(&mut cluster, &["--spare"]).await;
@@ -212,7 +212,7 @@ pub(crate) fn restart_without_space(member: &Member) {
 }
 
 #[tokio::test]
-#[ignore = "long: spares"]
+#[ignore = "long: clusters"]
 async fn status_announces_the_replacement_of_a_silent_voter() {
     let cluster = start(100 * SHORT_DELAY).await;
     cluster.member(3).kill();

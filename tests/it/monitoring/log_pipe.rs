@@ -15,7 +15,7 @@ use rustix::{
 use crate::deployment::single_server::SingleServer;
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn server_accepts_writes_and_shuts_down_while_its_log_pipe_is_full() {
     let server = SingleServer::new();
     let path = server.files.path().join("pipe");

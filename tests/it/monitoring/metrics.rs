@@ -82,8 +82,9 @@ async fn metrics_contain_leases_and_guards() {
     assert!(renewals.is_some_and(|count| count != "0"), "{metrics}");
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn grpc_calls_by_http_1_are_rejected_with_a_hint() {
     let cluster = Cluster::start(1).await;
     let member = &cluster.members()[0];

@@ -152,7 +152,7 @@ async fn trace_of_a_client_leads_over_the_forwarding_to_the_commit() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn failed_exports_are_logged_and_counted() {
     // A gRPC server that is no collector.
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");

@@ -90,8 +90,9 @@ fn records(path: &Path) -> Vec<Value> {
     text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn forced_changes_are_marked() {
     let audited = AuditedMember::start().await;
     let mut registry = wire::registry(audited.cluster.member(1)).await;
@@ -128,8 +129,9 @@ async fn forced_changes_are_marked() {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn texts_of_users_add_no_objects_or_words_to_targets() {
     let audited = AuditedMember::start().await;
     let cluster = &audited.cluster;
@@ -167,8 +169,9 @@ async fn texts_of_users_add_no_objects_or_words_to_targets() {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn only_the_audit_names_an_unreadable_service_that_causes_a_refusal() {
     let audited = AuditedMember::start().await;
     write_copies(&audited.cluster, "east", "Secret", 1).await;

@@ -1,15 +1,25 @@
 //! The gateway of real members: no caller occupies a member or touches the services of others, in any protocol.
 
+#[cfg(feature = "long")]
 mod browsers;
+#[cfg(feature = "long")]
 mod check_secrets;
+#[cfg(feature = "long")]
 mod consul_rights;
+#[cfg(feature = "long")]
 mod costliest;
 mod eureka_rights;
+#[cfg(feature = "long")]
 mod grpc_limits;
+#[cfg(feature = "long")]
 mod imported_tokens;
+#[cfg(feature = "long")]
 mod occupation;
+#[cfg(feature = "long")]
 mod records;
+#[cfg(feature = "long")]
 mod unread;
+#[cfg(feature = "long")]
 mod workers;
 mod xds_rights;
 
@@ -145,8 +155,9 @@ fn instance() -> Value {
     json!({"endpoints": [{"address": "10.0.0.1", "port": 80}]})
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn responses_with_status_401_have_a_challenge() {
     let fixture = Fixture::enforcing("").await;
     for path in ["/metrics", "/v1/services", "/v1/watch", "/v1/sd/prometheus"] {

@@ -1,5 +1,6 @@
 //! Clusters that are closed by default: the cluster secret, credentials files, and open access as a choice.
 
+#[cfg(feature = "long")]
 mod under_load;
 
 use std::{fs, path::Path};
@@ -131,8 +132,9 @@ async fn assert_no_secret_in_logs_or_snapshot(cluster: &Cluster, secret: &Path, 
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn only_a_node_with_the_same_secret_joins() {
     let mut cluster = Cluster::empty();
     let secret = create_secret(cluster.files(), "quorate.secret").await;
@@ -155,8 +157,9 @@ async fn only_a_node_with_the_same_secret_joins() {
     removed.assert_stderr_line(&["rotate the secret"]);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn secret_closes_an_existing_cluster_unless_its_members_are_insecure() {
     let cluster = Cluster::start(1).await;
     let member = cluster.member(1);
@@ -197,8 +200,9 @@ async fn secret_closes_an_existing_cluster_unless_its_members_are_insecure() {
     assert!(is_open().await);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn client_ca_admits_no_caller_without_a_certificate_or_a_token() {
     let cluster = Cluster::start(1).await;
     let token = cluster.run_ok(&["token", "create", "--role=admin"]).await;
@@ -231,8 +235,9 @@ async fn client_ca_admits_no_caller_without_a_certificate_or_a_token() {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn client_follows_the_endpoints_the_authority_and_the_token_of_its_credentials() {
     let mut files = Vec::new();
     let mut clusters = [Cluster::empty(), Cluster::empty()];

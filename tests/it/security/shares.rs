@@ -69,7 +69,7 @@ async fn watch(channel: &Channel, token: &str) -> Result<WatchStream, Status> {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn caller_with_its_share_of_streams_is_refused_while_another_is_served() {
     let cluster = Cluster::start_with(1, "watch_streams_max = 8\n").await;
     let member = cluster.member(1);
@@ -117,7 +117,7 @@ async fn flood(channel: Channel, token: String, number: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn flood_of_one_caller_causes_no_lapse() {
     let cluster = Cluster::start(1).await;
     let member = cluster.member(1);

@@ -102,7 +102,7 @@ impl TlsCluster {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn cluster_with_required_tls_works_and_refuses_members_without_a_valid_certificate() {
     let mut tls = TlsCluster::new();
     tls.bootstrap();
@@ -158,7 +158,7 @@ async fn cluster_with_required_tls_works_and_refuses_members_without_a_valid_cer
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn member_is_degraded_while_its_certificate_lacks_its_address() {
     let mut tls = TlsCluster::new();
     tls.mode = "optional";

@@ -1,10 +1,15 @@
 //! `quorate mirror` between two clusters of one member: its flags, its errors, its metrics and its output.
 
+#[cfg(feature = "long")]
 mod real_consul;
+#[cfg(feature = "long")]
 mod records;
+#[cfg(feature = "long")]
 mod repairs;
+#[cfg(feature = "long")]
 mod resets;
 
+#[cfg(feature = "long")]
 mod claims;
 
 use std::{ffi::OsStr, fs, net::SocketAddr, path::PathBuf};
@@ -247,6 +252,7 @@ async fn drain_lists_the_mirror_while_a_member_of_its_target_hangs() {
     stop(mirror).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: mirrors"]
 async fn restart_with_standby_rewrites_the_copies() {
@@ -260,6 +266,7 @@ async fn restart_with_standby_rewrites_the_copies() {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: mirrors"]
 async fn wrong_address_certificate_token_or_cluster_ends_the_start_with_its_side_and_flag() {
@@ -302,6 +309,7 @@ async fn wrong_address_certificate_token_or_cluster_ends_the_start_with_its_side
     failed.exited_with(2).assert_stderr_line(&["--standby"]);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: mirrors"]
 async fn push_with_tls_and_tokens_skips_the_services_without_a_mirror_rule() {
@@ -333,6 +341,7 @@ async fn push_with_tls_and_tokens_skips_the_services_without_a_mirror_rule() {
     assert_eq!(HttpApi::at(listener).get("/livez").await.status, 200);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: mirrors"]
 async fn narrower_token_stops_the_comparison_until_it_is_widened_or_removal_is_allowed() {
@@ -372,6 +381,7 @@ async fn narrower_token_stops_the_comparison_until_it_is_widened_or_removal_is_a
     assert_eq!(instances(&target.admin).await, "web/east.1:81");
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: mirrors"]
 async fn frozen_watcher_at_the_target_blocks_only_the_drains_of_its_service() {
@@ -401,6 +411,7 @@ async fn frozen_watcher_at_the_target_blocks_only_the_drains_of_its_service() {
     tokio::join!(drain, frozen.close());
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: mirrors"]
 async fn consul_api_of_quorate_is_refused_as_a_target_and_as_the_source_of_its_own_cluster() {

@@ -1,13 +1,14 @@
 //! Follows `docs/migration.md` with a real Consul.
 
 mod commands;
+#[cfg(feature = "long")]
 mod datacenters;
 mod safeguards;
 mod site;
 
 use std::net::SocketAddr;
 
-use crate::architecture::tree;
+use quorate_tests::tree;
 
 /// The address of Consul on the page.
 const DOCUMENTED_CONSUL: &str = "10.0.0.2:8500";

@@ -106,7 +106,7 @@ async fn assert_name(dns: DnsClient, name: &str, code: ResponseCode, addresses: 
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn standby_copy_appears_only_during_failover_or_by_its_origin() {
     let cluster = eureka::start(1).await;
     let (api, dns) = (consul::api(&cluster, 1), DnsClient::of(&cluster, 1));
@@ -177,7 +177,7 @@ async fn standby_copy_appears_only_during_failover_or_by_its_origin() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn copy_is_independent_of_the_same_registration_and_of_its_node() {
     let cluster = eureka::start(1).await;
     let api = consul::api(&cluster, 1).with_source(HOST);

@@ -66,25 +66,12 @@ async fn receive_first(mut flood: FuturesUnordered<Pending>, status: u16) -> Fut
     flood
 }
 
-/// Sends cheap writes, which enlarge the window of the team.
-async fn enlarge_window(api: &Connection) {
-    for _ in 0..3 {
-        let cheap = |id| {
-            (
-                format!("PUT /v1/services/a-small/instances/{id}"),
-                json!({"endpoints": [{"address": "127.8.8.8", "port": 80}]}),
-            )
-        };
-        join_all((0..FLOOD).map(|id| api.call(cheap(id)))).await;
-    }
-}
 
-/// Sends a flood of requests that end with `status`, with a large window.
+/// Sends a flood of requests that end with `status`.
 async fn assert_overtaken((site, neighbour): (Site, HttpApi), line: &str, body: impl Fn(u64) -> Value, status: u16) {
     let api = site.native().await;
     let (first, text) = api.send(line, body(FLOOD).to_string()).await;
     assert_eq!(first, status, "{text}");
-    enlarge_window(&api).await;
     let before = write(&neighbour, 1).await;
     let requests = (0..FLOOD).map(|number| api.begin(line, &[], complete(body(number).to_string())));
     let _rest = receive_first(requests.collect(), status).await;
@@ -102,20 +89,10 @@ async fn write_overtakes_overrides_of_a_large_service() {
     assert_overtaken(start().await, "PUT /v1/overrides", weight_of_version, 200).await;
 }
 
-#[tokio::test]
-#[ignore = "long: teams"]
-async fn write_overtakes_the_first_failures_of_a_large_node() {
-    // A check without a result fails the node. The request before the flood has no check.
-    let record = |number| {
-        let checks = (number % 2 == 1).then(|| json!({"name": "up", "reported": {}}));
-        json!({"endpoints": endpoints(), "checks": Vec::from_iter(checks)})
-    };
-    let line = "PUT /v1/namespaces/consul/services/nodes/instances/127.9.9.9";
-    assert_overtaken(start().await, line, record, 200).await;
-}
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: teams"]
+#[ignore = "long: limits"]
 async fn write_overtakes_changes_of_the_scale_of_a_large_service() {
     // No instance gets traffic, so each result of a check changes the largest weight in effect.
     let started = start_with(|id| with_check(with_large_weight(id))).await;
@@ -127,7 +104,6 @@ async fn write_overtakes_changes_of_the_scale_of_a_large_service() {
 /// The member admits the flood by a view without the effect of `first`.
 async fn assert_toggles_are_overtaken((site, neighbour): (Site, HttpApi), first: Vec<Value>, instance: Value) {
     let api = site.native().await;
-    enlarge_window(&api).await;
     let toggles = (0..FLOOD).map(|number| {
         let mut report = instance.clone();
         report["check"] = json!("up");
@@ -163,64 +139,21 @@ fn with_check(mut item: Value) -> Value {
     item
 }
 
-#[tokio::test]
-#[ignore = "long: teams"]
-async fn write_overtakes_changes_of_the_scale_that_begin_with_the_first_large_weight() {
-    let started = start_with(|id| with_check(registration(id))).await;
-    let first = vec![with_check(with_large_weight(0))];
-    assert_toggles_are_overtaken(started, first, json!({"service": "a-large", "id": "0"})).await;
-}
 
-#[tokio::test]
-#[ignore = "long: teams"]
-async fn write_overtakes_changes_of_the_scale_by_a_node_with_one_instance() {
-    let (site, neighbour) = start().await;
-    let node = json!({"namespace": "consul", "service": "nodes", "id": "127.7.7.7"});
-    let mut record = with_check(json!({"register": node}));
-    record["register"]["endpoints"] = endpoints();
-    batch(&site.native().await, json!([record, with_large_weight(0)])).await;
-    assert_toggles_are_overtaken((site, neighbour), vec![registration(1)], node).await;
-}
 
-#[tokio::test]
-async fn write_succeeds_in_a_second_entry_if_its_member_has_missed_its_fan_out() {
-    // No view knows the instances of a node before the first record of any node.
-    let (site, neighbour) = start().await;
-    let (api, before) = (site.native().await, write(&neighbour, 1).await);
-    let line = "PUT /v1/namespaces/consul/services/nodes/instances/127.9.9.9".to_owned();
-    let registered = api.call((line, json!({"endpoints": endpoints()}))).await;
-    assert!(revision_of(&registered) >= before + 2, "{registered} after {before}");
-}
 
-#[tokio::test]
-#[ignore = "long: teams"]
-async fn heavy_write_overtakes_the_backlog_of_a_team_with_many_tokens() {
-    let ((site, neighbour), mut connections) = (start().await, Vec::new());
-    for _ in 0..FLOOD {
-        connections.push(Connection::open(site.client_port(), &create_token(&site.admin, "a").await).await);
-    }
-    let before = write(&neighbour, 1).await;
-    let flood = (0..).zip(&connections).map(|(number, api)| {
-        api.begin(
-            "PUT /v1/overrides",
-            &[],
-            complete(weight_of_version(number).to_string()),
-        )
-    });
-    let _rest = receive_first(flood.collect(), 200).await;
-    let ahead = write(&neighbour, 16 << 10).await - before;
-    assert!(ahead < FLOOD / 2, "{ahead} entries came first");
-}
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: teams"]
+#[ignore = "long: limits"]
 async fn write_overtakes_rejected_overrides() {
     let body = |_| json!({"service": "a-large", "versionDisable": {"version": "1.0.0"}, "reason": "test"});
     assert_overtaken(start().await, "PUT /v1/overrides", body, 409).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: teams"]
+#[ignore = "long: limits"]
 async fn writes_with_short_deadlines_build_no_backlog() {
     let (site, neighbour) = start().await;
     let builder = site.cluster.client_builder(0).token(site.token.as_str());

@@ -186,8 +186,9 @@ pub(super) async fn silent_hosts(site: &Site, neighbour: &Neighbour) {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: teams"]
+#[ignore = "long: limits"]
 async fn neighbour_resolves_and_detects_a_failure_beside_invented_tags_and_hanging_checks() {
     let [admin_file, dns_file] = [(); 2].map(|()| NamedTempFile::with_prefix("quorate-test-").unwrap());
     fs::write(admin_file.path(), ADMIN_TOKEN).unwrap();

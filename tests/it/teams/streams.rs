@@ -1,5 +1,6 @@
 //! Streams whose messages are not read.
 
+#[cfg(feature = "long")]
 mod xds;
 
 use std::{fs, net::IpAddr, ops::Range, time::Duration};
@@ -164,47 +165,11 @@ async fn unread_long_messages_take_limited_memory_and_refuse_no_response() {
     read(&mut waiting[0], LARGE_LEN * 9 / 10).await;
 }
 
-#[tokio::test]
-async fn long_message_does_not_wait_for_the_timeout_of_unread_streams() {
-    let site = Site::start(ProcessEnvironment::default(), "a").await;
-    let (paused, frozen, healthy) = (site.native().await, site.native().await, site.native().await);
-    put(&healthy, "a/large", "x".repeat(LARGE_LEN)).await;
-    let mut oldest = watch(&paused, "a/", 1).await;
-    let mut unread = vec![(watch(&frozen, "a/", STREAMS).await, frozen)];
-    // These connections use up the reserve of the caller.
-    for _ in 0..6 {
-        let api = site.native().await;
-        unread.push((watch(&api, "a/", 1).await, api));
-    }
 
-    for _ in 0..3 {
-        read(&mut watch(&healthy, "a/", 1).await[0], LARGE_LEN * 9 / 10).await;
-    }
-    // The timeout would have reset this stream first.
-    read(&mut oldest[0], LARGE_LEN * 9 / 10).await;
-}
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: teams"]
-async fn long_message_does_not_wait_for_the_slow_readers_of_many_tokens() {
-    let site = Site::start(ProcessEnvironment::default(), "a").await;
-    let neighbour = Connection::open(site.client_port(), &create_token(&site.admin, "b").await).await;
-    put(&neighbour, "b/large", "x".repeat(LARGE_LEN)).await;
-    let (mut connections, mut bodies) = (Vec::new(), Vec::new());
-    for host in 100..200 {
-        let token = create_token(&site.admin, "a").await;
-        for _ in 0..4 {
-            let api = Connection::open_from(host, site.client_port(), &token).await;
-            bodies.extend(watch(&api, "a/", 1).await);
-            connections.push(api);
-        }
-    }
-    let healthy = async { read(&mut watch(&neighbour, "b/", 1).await[0], LARGE_LEN * 9 / 10).await };
-    beside_slow_readers(&site, bodies, healthy).await;
-}
-
-#[tokio::test]
-#[ignore = "long: teams"]
+#[ignore = "long: limits"]
 async fn long_event_of_a_short_message_waits_for_stream_memory() {
     let site = Site::start(ProcessEnvironment::default(), "a").await;
     let api = site.native().await;
@@ -222,8 +187,9 @@ async fn long_event_of_a_short_message_waits_for_stream_memory() {
     read(&mut events, 40_000).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: teams"]
+#[ignore = "long: limits"]
 async fn first_event_of_a_stream_without_a_window_takes_limited_memory() {
     let site = Site::start(ProcessEnvironment::default(), "a").await;
     put(&site.native().await, "a/large", "x".repeat(LARGE_LEN)).await;
@@ -262,8 +228,9 @@ async fn short_messages_do_not_pile_up_at_a_frozen_client() {
     assert!(queued < 256 << 10, "{queued} bytes in the socket");
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: teams"]
+#[ignore = "long: limits"]
 async fn frozen_client_with_a_full_socket_loses_its_connection() {
     let site = Site::start(ProcessEnvironment::default(), "a").await;
     let (api, freeze) = Connection::open_freezable(site.client_port(), &site.token).await;

@@ -84,7 +84,7 @@ async fn assert_complete(cluster: &Cluster, last: u16) {
 }
 
 #[tokio::test]
-#[ignore = "long: timeline"]
+#[ignore = "long: clusters"]
 async fn file_that_no_member_has_is_a_gap_and_earlier_responses_are_refused() {
     let cluster = Cluster::start_with(1, SHORT_LOG).await;
     let member = cluster.member(1);
@@ -129,7 +129,7 @@ async fn file_that_no_member_has_is_a_gap_and_earlier_responses_are_refused() {
 }
 
 #[tokio::test]
-#[ignore = "long: timeline"]
+#[ignore = "long: clusters"]
 async fn member_with_hanging_files_writes_takes_snapshots_stops_and_starts() {
     let cluster = Cluster::start_with(1, SHORT_LOG).await;
     let member = cluster.member(1);

@@ -29,7 +29,7 @@ async fn wait_for_next(cluster: &Cluster, follower: &Process, number: u16) -> Va
 }
 
 #[tokio::test]
-#[ignore = "long: timeline"]
+#[ignore = "long: clusters"]
 async fn follower_prints_each_event_once_while_each_member_is_killed_in_turn() {
     let cluster = Cluster::start(3).await;
     let endpoints = [1, 2, 3]

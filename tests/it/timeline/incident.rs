@@ -39,7 +39,7 @@ struct Incident {
 }
 
 #[tokio::test]
-#[ignore = "long: timeline"]
+#[ignore = "long: clusters"]
 async fn each_member_has_the_whole_incident_after_a_crash_of_all_and_a_replacement() {
     let mut incident = Incident::start().await;
     let zone = incident.deploy().await;

@@ -13,7 +13,7 @@ use super::{
     readers::{elements, number},
 };
 
-/// `.ci/long sync` builds this program.
+/// `.ci/long deployment` builds this program.
 const SYNC: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/sync/debug/quorate-kubernetes");
 
 /// A control plane without controllers, and the sync.

@@ -1,10 +1,12 @@
 //! Governance on real members: minimums, callers, timelines, metrics of services, and overrides of versions.
 
 mod callers;
+#[cfg(feature = "long")]
 mod members;
 mod metrics;
 mod minimum;
 mod timeline;
+#[cfg(feature = "long")]
 mod versions;
 
 use quorate_tests::Cluster;

@@ -32,7 +32,7 @@ async fn register(cluster: &Cluster, service: &str) {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn removal_of_its_check_ends_a_maintenance_from_another_host() {
     let cluster = eureka::start(1).await;
     let host = consul::api(&cluster, 1).with_source([127, 1, 0, 80]);
@@ -52,7 +52,7 @@ async fn removal_of_its_check_ends_a_maintenance_from_another_host() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn token_that_cannot_enable_the_services_of_a_node_does_not_end_its_maintenance() {
     let cluster = eureka::start(1).await;
     let host = consul::api(&cluster, 1).with_source([127, 1, 0, 80]);
@@ -71,7 +71,7 @@ async fn token_that_cannot_enable_the_services_of_a_node_does_not_end_its_mainte
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn names_of_nodes_ignore_the_letter_case_also_in_concurrent_registrations() {
     let cluster = eureka::start(1).await;
     let api = consul::api(&cluster, 1);

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use futures::StreamExt as _;
 use quorate_client::{Client, OverrideState, model::OverrideSpec};
 use quorate_model::{
     Availability, Consistency, ExpiresAfter, Filter, Include, Locality, OverrideKind, OverrideTarget, SettingsPatch,
@@ -20,8 +19,9 @@ const SERVICE: &str = "payments";
 /// The time that the expiration of an override may take on a busy machine.
 const LATE_MAX: Duration = Duration::from_secs(10);
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn override_expires_after_its_time_and_not_before() {
     let cluster = Cluster::start(1).await;
     let client = linearizable_client(&cluster);

@@ -152,7 +152,7 @@ impl Week<'_> {
 }
 
 #[tokio::test]
-#[ignore = "long: week"]
+#[ignore = "long: clusters"]
 async fn no_caller_gets_a_drained_or_dead_instance_and_no_wait_needs_a_person() {
     let (cluster, ledger) = (eureka::start(3).await, Ledger::default());
     let mut week = Week {

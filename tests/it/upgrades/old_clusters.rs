@@ -70,8 +70,9 @@ async fn members_of_each_release_reach_one_state_with_every_acknowledged_write()
     futures::future::join_all(["0.1.0", "0.2.0", "0.3.0", "0.4.0"].map(open)).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn old_cluster_serves_when_its_missing_member_returns() {
     let mut cluster = start_without_third_member("0.1.0").await;
     start_next(&mut cluster, ProcessEnvironment::default());
@@ -86,8 +87,9 @@ async fn old_cluster_serves_when_its_missing_member_is_removed() {
     assert_complete(&cluster).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn node_exits_beside_older_members_below_level_4() {
     let Some(release) = Release::last() else { return };
     let mut cluster = unpack("0.3.0").await;

@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::rolling::{restart, start};
 
 #[tokio::test]
-#[ignore = "long: upgrades"]
+#[ignore = "long: clusters"]
 async fn finish_fails_at_each_member_and_names_the_older_ones() {
     let Some(release) = Release::last() else { return };
     let cluster = start(&release).await;
@@ -70,7 +70,7 @@ async fn publish(directory: &Path, name: &str, target: &Cluster) {
 }
 
 #[tokio::test]
-#[ignore = "long: upgrades"]
+#[ignore = "long: clusters"]
 async fn schedule_agent_and_mirror_of_a_release_run_through_an_upgrade() {
     let Some(release) = Release::last() else { return };
     upgrade_with_programs(&release).await;

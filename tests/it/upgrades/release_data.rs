@@ -57,25 +57,25 @@ struct Opened {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn data_of_release_zero_opens_completely() {
     open_all("0.1.0", 24, &[]).await;
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn data_of_release_one_opens_completely() {
     open_all("0.2.0", 33, &[]).await;
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn data_of_release_two_opens_completely() {
     open_all("0.3.0", 52, &DRAINS).await;
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn data_of_release_three_opens_completely() {
     open_all("0.4.0", 60, &DRAINS).await;
 }

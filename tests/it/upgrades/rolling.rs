@@ -66,7 +66,7 @@ fn permutations(numbers: &[u64]) -> Vec<Vec<u64>> {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn members_are_upgraded_and_downgraded_without_a_lost_write() {
     // With the default seed, the leader comes first. The test of the feature level upgrades it last.
     let orders = permutations(&[1, 2, 3, LEARNER]);
@@ -76,7 +76,7 @@ async fn members_are_upgraded_and_downgraded_without_a_lost_write() {
 }
 
 #[tokio::test]
-#[ignore = "long: upgrades"]
+#[ignore = "long: clusters"]
 async fn members_are_upgraded_in_any_order_and_downgraded_without_a_lost_write() {
     let Some(release) = Release::last() else { return };
     let mut orders = permutations(&[1, 2, 3, LEARNER]);
@@ -116,7 +116,7 @@ async fn upgrade_and_downgrade(release: &Release, order: &[u64]) {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn last_release_is_upgraded_goes_back_and_is_finished_without_a_refused_or_lost_write() {
     let Some(release) = Release::last() else { return };
     let cluster = start(&release).await;
@@ -150,7 +150,7 @@ async fn last_release_is_upgraded_goes_back_and_is_finished_without_a_refused_or
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn feature_level_is_raised_once_all_members_are_upgraded() {
     let Some(release) = &Release::last() else { return };
     let cluster = start(release).await;
@@ -200,7 +200,7 @@ async fn feature_level_is_raised_once_all_members_are_upgraded() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn node_of_a_release_cannot_join_at_a_newer_feature_level() {
     let Some(release) = Release::last() else { return };
     let mut cluster = Cluster::start(1).await;

@@ -17,7 +17,7 @@ async fn register_at(api: &HttpApi, service: &str, address: &str, port: u16) {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn name_of_another_service_follows_its_instances_and_keeps_one_share() {
     let cluster = Cluster::start(1).await;
     let api = HttpApi::of(cluster.member(1));
@@ -32,7 +32,7 @@ async fn name_of_another_service_follows_its_instances_and_keeps_one_share() {
 }
 
 #[tokio::test]
-#[ignore = "long: xds"]
+#[ignore = "long: clients"]
 async fn first_list_has_the_addresses_which_follow_the_resolver_and_outlast_its_failure() {
     if run_program("unshare", &["--mount", "true"]).await.code() != Some(0) {
         return skip("a hosts file of its own for the member needs root");

@@ -20,7 +20,7 @@ async fn client_of(address: impl std::fmt::Display, name: &str, user_agent: &str
 }
 
 #[tokio::test]
-#[ignore = "long: xds"]
+#[ignore = "long: clients"]
 async fn silent_envoy_is_waited_for_until_its_bound_and_silent_grpc_client_until_it_returns() {
     let cluster = Cluster::start(2).await;
     register(&HttpApi::of(cluster.member(1)), "web", 80, json!({})).await;
@@ -44,7 +44,7 @@ async fn silent_envoy_is_waited_for_until_its_bound_and_silent_grpc_client_until
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn barrier_names_a_go_client_that_has_a_listener_without_its_endpoints() {
     let cluster = Cluster::start(1).await;
     register(&HttpApi::of(cluster.member(1)), "web", 80, json!({})).await;
@@ -61,7 +61,7 @@ async fn barrier_names_a_go_client_that_has_a_listener_without_its_endpoints() {
 }
 
 #[tokio::test]
-#[ignore = "long: xds"]
+#[ignore = "long: clients"]
 async fn grpc_client_is_waited_for_briefly_after_an_orderly_restart_but_not_after_a_crash() {
     let cluster = Cluster::start(1).await;
     let member = cluster.member(1);

@@ -42,7 +42,7 @@ pub(super) const PLANTED: &str = "QUORATE_PLANTED";
 const ALL_PLANTED: &str = "all";
 
 /// The first consecutive seeds that together have every fault of the storm, and clusters with 3, 5 and 7 members.
-/// `.ci/long seeds` runs them.
+/// `.ci/long faults` runs them.
 const COVERING_SEEDS: Range<u64> = 84..88;
 
 /// Default seeds: one for each processor of a small machine, and a short one.

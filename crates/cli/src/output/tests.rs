@@ -536,7 +536,11 @@ fn status_of_older_members_prints_the_cluster_and_one_member() {
     leader.value.role = Role::Leader;
     leader.value.silent_members = vec![silent(3, 12)];
     let all = |responses: Vec<ClusterResponse<Status>>| {
-        let errors = [1, 3].map(|id| (member(id, true, None).client_address, "connection refused".to_owned()));
+        let refused = NoStatus {
+            summary: "no response",
+            problem: "connection refused".to_owned(),
+        };
+        let errors = [1, 3].map(|id| (member(id, true, None).client_address, refused.clone()));
         let ids = responses.iter().map(|response| response.header.member_id);
         MemberStatuses {
             diagnoses: ids.map(|id| (id, Diagnosis::default())).collect(),

@@ -110,7 +110,7 @@ impl CallerQuery {
 
 // === impl PeerClient ===
 
-impl PeerClient<'_> {
+impl PeerClient {
     /// Requests a page of the records of `member` that concern `operable` services. The caller limits the time.
     #[boxed]
     pub async fn caller_records(
@@ -149,7 +149,7 @@ impl PeerClient<'_> {
         })
     }
 
-    fn callers_client(self, member: MemberId) -> Option<CallersClient<IdentifiedChannel>> {
+    fn callers_client(&self, member: MemberId) -> Option<CallersClient<IdentifiedChannel>> {
         let channel = self.channel(member, ChannelPurpose::Requests).ok()?;
         Some(CallersClient::new(channel).max_decoding_message_size(MESSAGE_LEN_MAX))
     }

@@ -47,7 +47,7 @@ pub struct DnsQuery {
 /// The queries of other members, each with the channel for its response.
 pub type DnsQueries = mpsc::Receiver<(DnsQuery, oneshot::Sender<Vec<u8>>)>;
 
-impl PeerClient<'_> {
+impl PeerClient {
     /// Asks `member` to answer a query. The caller limits the time.
     #[boxed]
     pub async fn forward_dns_query(self, member: MemberId, query: DnsQuery) -> Result<Vec<u8>, String> {

@@ -26,18 +26,19 @@ pub use routes::{Handlers, add_services};
 pub use timeline::{TimelineHandler, TimelineRange};
 
 /// Calls the services of other members.
-#[derive(Debug, Clone, Copy)]
-pub struct PeerClient<'a> {
-    consensus: &'a Consensus,
+#[derive(Debug, Clone)]
+pub struct PeerClient {
+    consensus: Consensus,
 }
 
-impl<'a> PeerClient<'a> {
+impl PeerClient {
     /// A client on the connections of a raft node.
-    pub fn new(consensus: &'a Consensus) -> Self {
+    pub fn new(consensus: &Consensus) -> Self {
+let consensus = consensus.clone();
         Self { consensus }
     }
 
-    fn channel(self, member: MemberId, purpose: ChannelPurpose) -> Result<IdentifiedChannel, &'static str> {
+    fn channel(&self, member: MemberId, purpose: ChannelPurpose) -> Result<IdentifiedChannel, &'static str> {
         self.consensus
             .channel(member, purpose)
             .ok_or("it is no longer a member")

@@ -48,7 +48,7 @@ pub trait ProbeHandler: Send + Sync + 'static {
 
 // === impl PeerClient ===
 
-impl PeerClient<'_> {
+impl PeerClient {
     /// Asks `member` to probe an instance. The caller limits the time.
     #[boxed]
     pub async fn request_probe(self, member: MemberId, request: ProbeRequest) -> ProbeOutcome {

@@ -64,7 +64,7 @@ pub trait PropagationHandler: Send + Sync + 'static {
 
 // === impl PeerClient ===
 
-impl PeerClient<'_> {
+impl PeerClient {
     /// Asks `member` to wait for at most `wait_time` until a write has propagated there, and returns the status. The
     /// error is the reason why the status is unknown. `time_left` limits the whole call.
     #[boxed]
@@ -346,7 +346,7 @@ mod tests {
             ..PropagationStatus::default()
         };
         let mut message = status_to_wire(status);
-        assert!(message.encoded_len() < super::super::MESSAGE_LEN_MAX);
+        assert!(message.encoded_len() < MESSAGE_LEN_MAX);
         assert_eq!(
             status_from_wire(message.clone()).unwrap().waiting.len(),
             WAITING_SESSIONS_MAX

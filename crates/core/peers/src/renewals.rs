@@ -108,7 +108,7 @@ pub struct RenewalSnapshot {
 
 // === impl PeerClient ===
 
-impl PeerClient<'_> {
+impl PeerClient {
     /// Forwards renewals to `leader`. `leases` are in ascending order, each with the load that its holder reports, if
     /// any.
     #[boxed]
@@ -183,7 +183,7 @@ impl PeerClient<'_> {
         pulled.await.ok()?
     }
 
-    fn renewals_client(self, member: MemberId) -> Option<RenewalsClient<IdentifiedChannel>> {
+    fn renewals_client(&self, member: MemberId) -> Option<RenewalsClient<IdentifiedChannel>> {
         let client = RenewalsClient::new(self.channel(member, CONNECTION).ok()?)
             .max_decoding_message_size(MESSAGE_LEN_MAX)
             .max_encoding_message_size(MESSAGE_LEN_MAX);

@@ -35,7 +35,7 @@ pub trait TimelineHandler: Send + Sync + 'static {
     fn export(&self, range: TimelineRange) -> BoxFuture<'static, Option<Bytes>>;
 }
 
-impl PeerClient<'_> {
+impl PeerClient {
     /// Requests the first page of a range from `member`. The caller limits the time.
     #[boxed]
     pub async fn request_timeline(self, member: MemberId, range: TimelineRange) -> Result<Bytes, String> {

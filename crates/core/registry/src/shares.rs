@@ -154,7 +154,11 @@ impl Usage {
 
 // === impl Share ===
 
-impl Share {}
+impl Share {
+    /// The caller towards which this part counts.
+    pub fn caller(&self) -> CallerKey {
+        self.caller
+    }}
 
 impl Drop for Share {
     fn drop(&mut self) {

@@ -166,9 +166,6 @@ impl ScriptedConsensus {
         self.shared.silent.lock().push(SilentMember { label, silent_for });
     }
 
-    pub(crate) fn isolate(&self) {
-        *self.shared.is_isolated.lock() = true;
-    }
 
     pub(crate) fn slow_down_disk(&self) {
         *self.shared.is_outpaced.lock() = true;

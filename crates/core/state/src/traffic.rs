@@ -10,7 +10,7 @@ use quorate_model::{
     traffic::{Impairment, NodeHealth, Scale, Traffic},
 };
 
-pub(crate) use self::stated::{NODES, node, stated_weights, states_maintenance};
+pub(crate) use self::stated::{NODES, node};
 use crate::catalog::Catalog;
 
 /// The nodes and services that affect the traffic of their instances.

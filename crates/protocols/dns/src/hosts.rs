@@ -26,7 +26,6 @@ use tokio::{
 };
 
 use super::{
-    forwarder::Removals,
     name::{self, Domain, Subject},
     reader::{Endpoint, LONG_BUDGET, Reader},
     server::CONCURRENT_QUERIES,
@@ -169,7 +168,7 @@ impl Hosts {
         selection: &Selection,
         names: &BTreeSet<&Address>,
     ) -> ServiceHosts {
-        let mut reader = Reader::new(registry, catalog, datacenter, &Removals::default(), LONG_BUDGET);
+        let mut reader = Reader::new(registry, catalog, datacenter, LONG_BUDGET);
         let mut texts = names.iter().filter_map(|host| host.host());
         let uses_catalog = texts.any(|text| name::parse(text, datacenter).is_some());
         if uses_catalog {

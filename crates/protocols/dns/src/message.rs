@@ -303,20 +303,6 @@ mod tests {
         assert!(extended.edns.unwrap().flags().dnssec_ok);
     }
 
-    #[test]
-    fn forwarded_query_states_a_usual_size_that_the_client_accepts() {
-        for (stated, expected) in [
-            (100, 512),
-            (1_231, 512),
-            (1_400, 1_232),
-            (4_096, 4_096),
-            (u16::MAX, 8_192),
-        ] {
-            let bytes = query(Some(stated)).to_vec().unwrap();
-            let canonical = Request::parse(&bytes, Transport::Udp).unwrap().canonical();
-            assert_eq!(Message::from_vec(&canonical).unwrap().max_payload(), expected);
-        }
-    }
 
     #[test]
     fn long_response_is_shortened_and_has_the_truncation_flag_only_over_udp() {

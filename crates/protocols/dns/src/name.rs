@@ -181,13 +181,6 @@ pub(crate) fn is_end_of_address(name: &str) -> bool {
     name.split('.').count() < size_of::<Ipv4Addr>() && name.split('.').all(|label| label.parse::<u8>().is_ok())
 }
 
-/// The address in a name from [`Domain::name_of_host`].
-pub(crate) fn address_in(name: &str) -> Option<IpAddr> {
-    address(
-        name.strip_suffix(".addr.quorate")
-            .or_else(|| name.strip_suffix(".addr.consul"))?,
-    )
-}
 
 /// The address with these digits.
 fn address(digits: &str) -> Option<IpAddr> {

@@ -349,40 +349,6 @@ mod tests {
         assert_eq!(addresses(RecordType::A, &all[..1]), ["10.0.0.2"]);
     }
 
-    #[test]
-    fn adopted_response_has_the_same_records_in_another_order() {
-        let mut query = Message::new(7, MessageType::Query, OpCode::Query);
-        query.add_query(Query::query(
-            Name::from_ascii("WeB.service.quorate.").unwrap(),
-            RecordType::SRV,
-        ));
-        let query = query.set_edns(Edns::new()).to_vec().unwrap();
-        let request = Request::parse(&query, Transport::Tcp).unwrap();
-        for count in [3, 600] {
-            let host = |number| format!("{}{}", ["10.0.0.", "::", "1::"][number % 3], number / 3 + 1);
-            let endpoints: Vec<_> = (0..count).map(|number| endpoint(&host(number), 80, 1)).collect();
-            let mut records = Records::new(5);
-            records.add_services(Domain::Quorate, &endpoints, own_address, &mut StdRng::seed_from_u64(1));
-            let answer = Answer {
-                records: Some(records.into()),
-                ..Answer::default()
-            };
-            let forwarded = Request::parse(&request.canonical(), Transport::Tcp)
-                .unwrap()
-                .respond(&answer, 0);
-            let own = Message::from_vec(&request.respond(&answer, 0)).unwrap();
-            for draw in 0..3 {
-                let adopted = Message::from_vec(&request.adopt(&forwarded, draw).unwrap().0).unwrap();
-                assert_eq!(adopted.answers[0], own.answers[(draw + 1) % count]);
-                assert_eq!(
-                    (answers(&adopted), &adopted.additionals),
-                    (answers(&own), &own.additionals)
-                );
-                assert_eq!((&adopted.metadata, &adopted.edns), (&own.metadata, &own.edns));
-            }
-            assert_eq!(request.adopt(&forwarded[..forwarded.len() - 1], 0), None);
-        }
-    }
 
     #[test]
     fn name_has_one_alias_that_is_not_cached() {

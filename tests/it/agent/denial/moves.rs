@@ -26,7 +26,7 @@ impl Guarded {
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn drain_outlasts_a_removal_and_a_move_but_not_a_new_installation() {
     for (flags, is_new, expected) in [
         ("--ttl=3s --address=192.0.2.2", false, "web passing draining"),
@@ -68,7 +68,7 @@ async fn drain_outlasts_a_removal_and_a_move_but_not_a_new_installation() {
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn guard_keeps_no_deleted_service_after_a_move_without_the_secret() {
     let guarded = Guarded::start().await;
     let files = guarded.cluster.files();
@@ -86,7 +86,7 @@ async fn guard_keeps_no_deleted_service_after_a_move_without_the_secret() {
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn exact_clone_leaves_a_renewed_lease_to_its_guard() {
     let guarded = Guarded::start().await;
     let token = guarded.issue("wide", 0).await;
@@ -113,7 +113,7 @@ async fn exact_clone_leaves_a_renewed_lease_to_its_guard() {
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn agent_of_another_directory_is_no_predecessor() {
     let cluster = Cluster::start(1).await;
     cluster.run_ok(&["guard", "raise", "--service=web"]).await;

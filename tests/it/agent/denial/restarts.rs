@@ -16,7 +16,7 @@ use crate::{
 };
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn guard_keeps_no_denied_or_deleted_service_after_a_restart_at_another_address() {
     for is_denied in [true, false] {
         let (guarded, environment) = (Guarded::start().await, ProcessEnvironment::default());
@@ -36,7 +36,7 @@ async fn guard_keeps_no_denied_or_deleted_service_after_a_restart_at_another_add
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn agent_that_returns_to_an_earlier_ttl_with_a_narrower_token_has_a_lease_with_that_ttl() {
     let guarded = Guarded::start().await;
     write_service(&guarded.cluster.files().join("services"), "a", 0, "true", ("1s", "30s"));
@@ -56,7 +56,7 @@ async fn agent_that_returns_to_an_earlier_ttl_with_a_narrower_token_has_a_lease_
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn deleted_service_does_not_stay_for_the_ttl_of_the_predecessor() {
     let guarded = Guarded::start().await;
     guarded.issue("wide", 0).await;
@@ -69,7 +69,7 @@ async fn deleted_service_does_not_stay_for_the_ttl_of_the_predecessor() {
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn failed_ttl_check_stays_critical_after_a_lapse_and_a_restart_with_another_ttl() {
     let cluster = Cluster::start(1).await;
     let directory = new_directory(&cluster, "services");
@@ -96,7 +96,7 @@ async fn failed_ttl_check_stays_critical_after_a_lapse_and_a_restart_with_anothe
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn deregistration_at_a_stop_fails_if_the_token_has_lost_a_service() {
     let guarded = Guarded::start().await;
     guarded.issue("wide", 0).await;

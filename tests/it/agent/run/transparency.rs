@@ -86,7 +86,7 @@ async fn stopping_server(cluster: &Cluster, wrapper: (&str, &str)) -> Process {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn script_without_interpreter_line_runs_and_gets_all_signals() {
     let cluster = Cluster::start(1).await;
     let signals = "ALRM ABRT WINCH URG CONT TSTP TTIN 30 37 64";
@@ -107,7 +107,7 @@ async fn script_without_interpreter_line_runs_and_gets_all_signals() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn server_behind_scripts_completes_its_stop_and_keeps_the_lock() {
     let cluster = Cluster::start(1).await;
     let stopping = WRAPPERS.map(|wrapper| stopping_server(&cluster, wrapper));
@@ -122,7 +122,7 @@ async fn server_behind_scripts_completes_its_stop_and_keeps_the_lock() {
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn killed_wrapper_and_lost_lock_end_a_graceful_stop() {
     let cluster = Cluster::start(1).await;
     let mut wrapper = stopping_server(&cluster, WRAPPERS[0]).await;
@@ -135,7 +135,7 @@ async fn killed_wrapper_and_lost_lock_end_a_graceful_stop() {
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn first_process_of_a_container_stops_gracefully_and_needs_proc_only_for_a_lock() {
     if run_program("unshare", &["-pf", "--mount-proc", "true"]).await.code() != Some(0) {
         return skip("PID namespaces are not available");
@@ -166,7 +166,7 @@ async fn first_process_of_a_container_stops_gracefully_and_needs_proc_only_for_a
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn server_behind_a_script_gets_one_stop_signal_and_the_wrapper_exits() {
     let cluster = &Cluster::start(1).await;
     write(cluster.files(), "counting", COUNTING_SERVER);
@@ -187,7 +187,7 @@ async fn server_behind_a_script_gets_one_stop_signal_and_the_wrapper_exits() {
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn second_stop_signal_ends_the_processes_that_outlive_the_command() {
     let cluster = Cluster::start(1).await;
     for wrapper in WRAPPERS {
@@ -199,7 +199,7 @@ async fn second_stop_signal_ends_the_processes_that_outlive_the_command() {
 }
 
 #[tokio::test]
-#[ignore = "long: agent"]
+#[ignore = "long: clients"]
 async fn trap_protects_the_current_step_of_a_script_from_the_first_signal_only() {
     let cluster = Cluster::start(1).await;
     let script = "trap : TERM; sh -c 'echo; exec sleep 3'; echo $?; sh -c 'echo; exec sleep 600'; echo $?";

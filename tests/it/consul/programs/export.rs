@@ -53,7 +53,7 @@ async fn kv(host: &Host, arguments: &[&str]) -> String {
 }
 
 #[tokio::test]
-#[ignore = "long: consul"]
+#[ignore = "long: clients"]
 async fn keys_move_from_consul_and_back_unchanged_while_the_leader_is_killed() {
     let binary = consul_binary();
     let Some(site) = Site::start(&[&binary], &["key-write default/shop/*"]).await else {

@@ -9,11 +9,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use quorate_tests::tree;
 use quorate_tests::{Network, ProcessEnvironment, Program, SETTLED_WITHIN};
 
-use crate::{architecture::tree, http::client::HttpApi};
+use crate::{ http::client::HttpApi};
 
-/// The directories of `target` in which `.ci/long consul` installs programs.
+/// The directories of `target` in which `.ci/long clients` installs programs.
 const INSTALLED: [&str; 5] = ["consul-programs", "nomad", "tofu", "traefik", "vault"];
 
 /// Runs a program as an ordinary user, which `PostgreSQL` requires, and kills its children with it.

@@ -54,13 +54,13 @@ async fn contend(limit: usize) {
 }
 
 #[tokio::test]
-#[ignore = "long: consul"]
+#[ignore = "long: clients"]
 async fn lock_has_one_holder_while_the_leader_and_a_holder_are_killed() {
     contend(1).await;
 }
 
 #[tokio::test]
-#[ignore = "long: consul"]
+#[ignore = "long: clients"]
 async fn semaphore_has_two_holders_while_the_leader_and_a_holder_are_killed() {
     contend(2).await;
 }

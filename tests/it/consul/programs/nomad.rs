@@ -47,7 +47,7 @@ async fn wait_for_lines(site: &Site, expected: [&str; 3]) {
 }
 
 #[tokio::test]
-#[ignore = "long: consul"]
+#[ignore = "long: clients"]
 async fn templates_follow_keys_while_the_leader_is_killed() {
     let Some(site) = Site::start(&["nomad"], RULES).await else {
         return;

@@ -70,7 +70,7 @@ async fn start_and_kill_leader(site: &Site, primary: &Host, replica: &Host) -> (
 }
 
 #[tokio::test]
-#[ignore = "long: consul"]
+#[ignore = "long: clients"]
 async fn primary_behind_a_balancer_outlives_the_leader_and_is_replaced_when_it_is_killed() {
     let Some(site) = Site::start(&["patroni"], RULES).await else {
         return;
@@ -92,7 +92,7 @@ async fn primary_behind_a_balancer_outlives_the_leader_and_is_replaced_when_it_i
 }
 
 #[tokio::test]
-#[ignore = "long: consul"]
+#[ignore = "long: clients"]
 async fn primary_on_one_member_outlives_the_leader_and_steps_down_in_time_without_its_member() {
     let Some(site) = Site::start(&["patroni"], RULES).await else {
         return;

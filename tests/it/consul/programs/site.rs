@@ -54,7 +54,7 @@ impl Site {
     pub(super) async fn start(programs: &[&str], rules: &[&str]) -> Option<Self> {
         let mut programs = programs.iter().chain(&["haproxy", "pg_ctlcluster"]);
         let network = match programs.find(|program| !is_installed(program)) {
-            Some(program) => Err(format!("{program} is not installed: run `.ci/long consul`")),
+            Some(program) => Err(format!("{program} is not installed: run `.ci/long clients`")),
             None => Network::make(5),
         };
         let network = network.inspect_err(|problem| skip(problem)).ok()?;

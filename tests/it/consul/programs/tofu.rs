@@ -12,7 +12,7 @@ use super::{file, site::Site};
 const STATE_LENS: [usize; 5] = [1_000, 600_000, 1_000_000, 6_000_000, 1_000];
 
 #[tokio::test]
-#[ignore = "long: consul"]
+#[ignore = "long: clients"]
 async fn large_states_are_saved_with_and_without_gzip_and_locking() {
     let Some(site) = Site::start(&["tofu"], &["key-write default/terraform/*"]).await else {
         return;

@@ -70,7 +70,7 @@ async fn wait_for_route(site: &Site, name: &str, port: Option<u64>) {
 }
 
 #[tokio::test]
-#[ignore = "long: consul"]
+#[ignore = "long: clients"]
 async fn routes_are_added_changed_and_removed_while_the_leader_is_killed() {
     let Some(site) = Site::start(&["traefik"], &["key-read default/traefik/*"]).await else {
         return;

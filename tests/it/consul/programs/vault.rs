@@ -76,7 +76,7 @@ async fn start_and_kill_leader(site: &Site, active: &Host, standby: &Host) -> ([
 }
 
 #[tokio::test]
-#[ignore = "long: consul"]
+#[ignore = "long: clients"]
 async fn active_server_behind_a_balancer_outlives_the_leader_and_is_replaced_when_it_is_killed() {
     let Some(site) = Site::start(&["vault"], RULES).await else {
         return;
@@ -92,7 +92,7 @@ async fn active_server_behind_a_balancer_outlives_the_leader_and_is_replaced_whe
 }
 
 #[tokio::test]
-#[ignore = "long: consul"]
+#[ignore = "long: clients"]
 async fn active_server_on_one_member_outlives_the_leader_and_is_replaced_without_its_member() {
     let Some(site) = Site::start(&["vault"], RULES).await else {
         return;

@@ -11,7 +11,7 @@ use std::{
 
 use quorate_tests::{Network, Root, eventually};
 
-use crate::architecture::tree;
+use quorate_tests::tree;
 
 /// The number of hosts.
 pub(super) const HOSTS: u64 = 4;

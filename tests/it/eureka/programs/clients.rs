@@ -8,7 +8,7 @@ use tokio::time::sleep;
 
 use crate::{eureka::line, http::client::HttpApi};
 
-/// The interpreter with the packages that `.ci/long eureka` installs.
+/// The interpreter with the packages that `.ci/long clients` installs.
 const PYTHON: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/eureka-programs/bin/python");
 
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/it/eureka/programs");
@@ -50,7 +50,7 @@ pub(super) fn is_installed() -> bool {
     let files = [PYTHON, PROMETHEUS, &format!("{SCRIPTS}/node_modules/eureka-js-client")];
     let is_installed = files.iter().all(|file| Path::new(file).exists());
     if !is_installed {
-        skip("the clients of Eureka are not installed: run `.ci/long eureka`");
+        skip("the clients of Eureka are not installed: run `.ci/long clients`");
     }
     is_installed
 }

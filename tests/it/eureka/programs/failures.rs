@@ -71,7 +71,7 @@ async fn start_unreliable_proxy(server: SocketAddr) -> SocketAddr {
 }
 
 #[tokio::test]
-#[ignore = "long: eureka"]
+#[ignore = "long: clients"]
 async fn clients_with_tls_and_tokens_register_and_find_services_while_the_leader_is_killed() {
     if !is_installed() {
         return;
@@ -143,7 +143,7 @@ async fn clients_with_tls_and_tokens_register_and_find_services_while_the_leader
 }
 
 #[tokio::test]
-#[ignore = "long: eureka"]
+#[ignore = "long: clients"]
 async fn instance_that_is_replaced_during_a_disconnection_leaves_the_caches() {
     if !is_installed() {
         return;
@@ -191,7 +191,7 @@ async fn instance_that_is_replaced_during_a_disconnection_leaves_the_caches() {
 
 /// The Python client ignores the new application in a delta, so that its hash matches with the removed instance.
 #[tokio::test]
-#[ignore = "long: eureka"]
+#[ignore = "long: clients"]
 async fn application_that_is_replaced_before_a_restart_leaves_the_caches() {
     if !is_installed() {
         return;

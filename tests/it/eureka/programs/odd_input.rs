@@ -83,7 +83,7 @@ async fn register(apis: &[HttpApi; 3], random: &mut Random, number: u16) -> [boo
 }
 
 #[tokio::test]
-#[ignore = "long: eureka"]
+#[ignore = "long: clients"]
 async fn clients_decode_all_accepted_registrations() {
     if !is_installed() {
         return;

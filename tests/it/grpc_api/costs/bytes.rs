@@ -47,7 +47,7 @@ struct Wires {
 }
 
 #[tokio::test]
-#[ignore = "long: routes"]
+#[ignore = "long: limits"]
 async fn operations_send_no_more_bytes_than_recorded() {
     let wires = Wires::start().await;
     let mut offences = Vec::new();

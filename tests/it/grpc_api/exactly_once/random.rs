@@ -42,7 +42,7 @@ struct Writer {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: storms"]
+#[ignore = "long: faults"]
 async fn repeated_writes_take_effect_once_while_leaders_are_killed() {
     let cluster = Arc::new(Cluster::start(3).await);
     let seed = seed();

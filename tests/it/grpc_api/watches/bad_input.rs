@@ -34,7 +34,7 @@ async fn register(cluster: &Cluster, of: &str, name: &str) -> (u64, u64) {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn resuming_from_an_impossible_revision_is_answered_with_a_reset_and_its_reason() {
     let cluster = Cluster::start(3).await;
     let (epoch, revision) = register(&cluster, "s", "one").await;
@@ -62,7 +62,7 @@ async fn resuming_from_an_impossible_revision_is_answered_with_a_reset_and_its_r
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn invalid_subscription_ends_and_the_others_continue() {
     let cluster = Cluster::start(1).await;
     let mut watch = RawWatch::open(cluster.member(1), vec![subscribe(1, service_target("s"), None)]).await;
@@ -111,7 +111,7 @@ async fn invalid_subscription_ends_and_the_others_continue() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn subscription_id_that_is_in_use_ends_the_stream() {
     let cluster = Cluster::start(1).await;
     let mut watch = RawWatch::open(cluster.member(1), vec![subscribe(1, service_target("s"), None)]).await;

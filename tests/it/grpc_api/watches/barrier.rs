@@ -34,14 +34,16 @@ async fn frozen_watcher_is_the_only_one_of_many_that_is_reported() {
     check_frozen_watcher(60).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "a thousand streams; watches.rs has the command"]
 async fn frozen_watcher_is_the_only_one_of_a_thousand_that_is_reported() {
     check_frozen_watcher(1_000).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn member_that_is_cut_off_ends_its_streams_and_serves_its_last_state_to_new_ones() {
     let cluster = Cluster::start(2).await;
     let mut watch = subscribed(cluster.member(1), "plain").await;

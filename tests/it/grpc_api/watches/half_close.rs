@@ -25,7 +25,7 @@ fn subscribe() -> pb::WatchRequest {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn watch_with_one_request_continues_after_the_client_half_closes() {
     let cluster = Cluster::start(1).await;
     let member = cluster.member(1);
@@ -61,7 +61,7 @@ async fn watch_with_one_request_continues_after_the_client_half_closes() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn half_close_ends_a_watch_that_has_nothing_to_send_or_identified_its_client() {
     let cluster = Cluster::start(1).await;
     let mut client = WatchesClient::new(wire::channel(cluster.member(1)).await);

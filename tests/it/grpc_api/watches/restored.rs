@@ -28,7 +28,7 @@ async fn restore(file: &str, old: &Cluster) -> Cluster {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn clients_continue_with_the_restored_cluster() {
     let old = Cluster::start(3).await;
     let client = old.client_builder(0).build().expect("a cluster with members");

@@ -22,7 +22,7 @@ const SNAPSHOT_ATTEMPTS_MAX: usize = 6;
 const SECONDS: u64 = 90;
 
 #[tokio::test]
-#[ignore = "long: storms"]
+#[ignore = "long: faults"]
 async fn watchers_miss_nothing_while_members_are_killed_hang_and_install_snapshots() {
     let cluster = Cluster::start_with(3, SMALL_HISTORY).await;
     let seed = seed();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::kind::{FaultKind, NetworkSetup};
-use crate::architecture::tree;
+use quorate_tests::tree;
 
 /// The minimum number of faults of each kind in a storm, by name.
 const MINIMUM: &[(&str, usize)] = &[

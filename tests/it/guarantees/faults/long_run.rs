@@ -39,6 +39,7 @@ const EPISODE: &str = "QUORATE_EPISODE";
 const FAILOVERS: &str = "QUORATE_FAILOVERS";
 const FAILOVERS_DEFAULT: usize = 30;
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "runs for hours; its command is at the top of the file"]
 async fn no_write_is_lost_in_hours_of_faults_and_writes_resume_soon() {

@@ -33,8 +33,9 @@ async fn no_write_is_lost_in_a_storm_of_process_and_disk_faults() {
     .await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: storms"]
+#[ignore = "long: faults"]
 async fn no_write_is_lost_in_a_storm_of_connection_faults() {
     run_storm(
         NetworkSetup::Host,
@@ -44,8 +45,9 @@ async fn no_write_is_lost_in_a_storm_of_connection_faults() {
     .await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: storms"]
+#[ignore = "long: faults"]
 async fn no_write_is_lost_in_a_storm_of_packet_loss() {
     run_storm(
         NetworkSetup::Namespaces,

@@ -32,7 +32,7 @@ fn degrade_link(testbed: &Testbed, condition: &str) {
 }
 
 #[tokio::test]
-#[ignore = "long: partial"]
+#[ignore = "long: faults"]
 async fn voter_with_an_idle_slow_or_hanging_disk_does_not_count() {
     for fault in [Fault::SyncMs(1_500), Fault::HangingDisk] {
         let Some(mut testbed) = start().await else { return };
@@ -43,7 +43,7 @@ async fn voter_with_an_idle_slow_or_hanging_disk_does_not_count() {
 }
 
 #[tokio::test]
-#[ignore = "long: partial"]
+#[ignore = "long: faults"]
 async fn small_mtu_is_noticed_at_once_and_affects_only_its_link() {
     let Some(testbed) = start().await else { return };
     degrade_link(&testbed, "meta length > 1400");
@@ -56,7 +56,7 @@ async fn small_mtu_is_noticed_at_once_and_affects_only_its_link() {
 }
 
 #[tokio::test]
-#[ignore = "long: partial"]
+#[ignore = "long: faults"]
 async fn lossy_link_does_not_pass_by_chance() {
     let Some(testbed) = start().await else { return };
     degrade_link(&testbed, "numgen random mod 100 < 30");

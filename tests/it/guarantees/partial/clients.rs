@@ -2,6 +2,7 @@
 
 use std::{fmt, time::Duration};
 
+use quorate_tests::tree;
 use hickory_proto::rr::RecordType;
 use quorate_client::{
     Builder, Client, DEADLINE_DEFAULT, EventKind,
@@ -22,7 +23,6 @@ use super::{
     within,
 };
 use crate::{
-    architecture::tree,
     dns::{DnsClient, query},
     http::client::HttpApi,
 };

@@ -26,7 +26,7 @@ fn fenced(token: u64) -> pb::TransactRequest {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn waiting_request_gets_the_released_lock_with_a_higher_token() {
     let cluster = Cluster::start(1).await;
     let store = Store::of(cluster.member(1)).await;
@@ -66,7 +66,7 @@ async fn waiting_request_gets_the_released_lock_with_a_higher_token() {
 
 /// The holder counts its TTL from the request that was acknowledged.
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn repeated_grant_renews_the_strict_lease() {
     let cluster = Cluster::start(1).await;
     let store = Store::of(cluster.member(1)).await;
@@ -92,7 +92,7 @@ async fn repeated_grant_renews_the_strict_lease() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn restore_keeps_keys_delays_all_locks_and_continues_with_higher_revisions() {
     let old = Cluster::start(1).await;
     let store = Store::of(old.member(1)).await;

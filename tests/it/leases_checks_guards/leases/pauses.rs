@@ -31,6 +31,7 @@ async fn assert_nothing_lapses(holders: &LeaseHolders, cause: &str) {
     assert_eq!((seen.revived, seen.unknown), (0, 0), "{cause}: {seen:?}");
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn leases_do_not_lapse_while_members_are_paused() {
@@ -70,6 +71,7 @@ async fn leases_do_not_lapse_while_members_are_paused() {
     ));
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn leases_do_not_lapse_when_all_members_are_killed_and_restarted() {
@@ -83,6 +85,7 @@ async fn leases_do_not_lapse_when_all_members_are_killed_and_restarted() {
     assert_nothing_lapses(&holders, "all members were restarted").await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn wall_clocks_do_not_affect_leases() {

@@ -16,7 +16,7 @@ use crate::grpc_api::wire;
 const FRAMES: u64 = 600;
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn each_of_many_messages_gets_the_results_of_its_own_leases() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client();

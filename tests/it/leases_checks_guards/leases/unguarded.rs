@@ -20,7 +20,7 @@ async fn grant(client: &Client) -> Result<LeaseId, Error> {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn unguarded_instances_leave_under_a_guard_and_only_a_renewal_brings_them_back() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client();
@@ -51,7 +51,7 @@ async fn unguarded_instances_leave_under_a_guard_and_only_a_renewal_brings_them_
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn repeated_grant_writes_no_log_entry_and_kinds_of_leases_do_not_mix() {
     let cluster = Cluster::start(1).await;
     let api = HttpApi::of(cluster.member(1));

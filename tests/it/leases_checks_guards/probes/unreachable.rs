@@ -142,7 +142,7 @@ async fn check_instances_despite(site: &Site, faulty: &[u64], rejects: bool) {
 }
 
 #[tokio::test]
-#[ignore = "long: partial"]
+#[ignore = "long: faults"]
 async fn instances_stay_if_the_leader_cannot_reach_them() {
     for (count, rejects) in [(3, false), (5, true)] {
         let Some(site) = Site::start(count, None).await else {
@@ -154,7 +154,7 @@ async fn instances_stay_if_the_leader_cannot_reach_them() {
 }
 
 #[tokio::test]
-#[ignore = "long: partial"]
+#[ignore = "long: faults"]
 async fn instances_stay_if_one_of_three_or_two_of_five_members_cannot_reach_them() {
     for (count, rejects) in [(3, true), (5, false)] {
         let Some(site) = Site::start(count, None).await else {
@@ -167,7 +167,7 @@ async fn instances_stay_if_one_of_three_or_two_of_five_members_cannot_reach_them
 }
 
 #[tokio::test]
-#[ignore = "long: partial"]
+#[ignore = "long: faults"]
 async fn checks_leave_a_member_that_responds_but_cannot_call_the_leader() {
     let Some(site) = Site::start(3, None).await else {
         return;

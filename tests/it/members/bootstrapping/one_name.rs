@@ -102,13 +102,13 @@ async fn first_starts(count: u64) {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn nodes_behind_one_name_form_a_cluster_only_with_expect() {
     first_starts(1).await;
 }
 
 #[tokio::test]
-#[ignore = "long: starts"]
+#[ignore = "long: clusters"]
 async fn hundred_first_starts_behind_one_name_never_form_two_clusters() {
     first_starts(100).await;
 }

@@ -11,7 +11,7 @@ use super::{join, join_flags, wait_for_json};
 use crate::{consul, consul::put_ok, http::client::HttpApi};
 
 #[tokio::test]
-#[ignore = "long: spares"]
+#[ignore = "long: clusters"]
 async fn slow_member_catches_up_from_one_snapshot_whose_progress_the_member_list_shows() {
     let mut cluster = Cluster::start_with(1, "snapshot_every_entries = 100\nlog_keep_entries = 10\n").await;
     // The snapshot has to exceed the buffers of the connection.
@@ -58,7 +58,7 @@ async fn slow_member_catches_up_from_one_snapshot_whose_progress_the_member_list
 }
 
 #[tokio::test]
-#[ignore = "long: spares"]
+#[ignore = "long: clusters"]
 async fn learner_that_cannot_keep_up_gets_a_snapshot_instead_of_delaying_the_purge() {
     let mut cluster = Cluster::start_with(1, "snapshot_every_entries = 100\nlog_keep_entries = 10\n").await;
     let proxy = Proxy::start(cluster.addresses(2).peer);
@@ -84,7 +84,7 @@ async fn learner_that_cannot_keep_up_gets_a_snapshot_instead_of_delaying_the_pur
 }
 
 #[tokio::test]
-#[ignore = "long: spares"]
+#[ignore = "long: clusters"]
 async fn reports_at_a_learner_that_is_behind_keep_a_ttl_check_passing() {
     let mut cluster = Cluster::start_with(1, "").await;
     let proxy = Proxy::start(cluster.addresses(2).peer);

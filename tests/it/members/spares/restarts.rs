@@ -25,7 +25,7 @@ async fn roll(cluster: &Cluster, numbers: &[u64], environment: &ProcessEnvironme
 }
 
 #[tokio::test]
-#[ignore = "long: spares"]
+#[ignore = "long: clusters"]
 async fn upgrade_and_rolling_restart_cause_no_replacement() {
     let Some(release) = Release::last() else { return };
     let mut cluster = rolling::start(&release).await;

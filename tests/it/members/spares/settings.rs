@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::{join, wait_for_json, wait_for_spares};
 
 #[tokio::test]
-#[ignore = "long: spares"]
+#[ignore = "long: clusters"]
 async fn voter_becomes_a_spare_and_is_replaced_by_a_node_with_the_setting_spare() {
     let mut cluster = Cluster::start(3).await;
     let demoted = cluster.run(&["member", "demote", "3", "--spare"]).await.exited_with(0);
@@ -29,7 +29,7 @@ async fn voter_becomes_a_spare_and_is_replaced_by_a_node_with_the_setting_spare(
 }
 
 #[tokio::test]
-#[ignore = "long: spares"]
+#[ignore = "long: clusters"]
 async fn status_directly_after_a_crash_promises_no_survival_that_needs_the_voter() {
     let mut cluster = Cluster::empty();
     let flags = ["--bootstrap", "--zone=a"].map(str::to_owned);

@@ -27,7 +27,7 @@ async fn wait_for_zone_a(cluster: &Cluster, survives: bool) {
 }
 
 #[tokio::test]
-#[ignore = "long: spares"]
+#[ignore = "long: clusters"]
 async fn zone_that_keeps_failing_gets_its_vote_back_only_once() {
     let cluster = start().await;
     let member = cluster.member(3);

@@ -22,7 +22,7 @@ async fn instances(admin: &Api, service: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn batch_applies_exactly_the_permitted_items() {
     let cluster = Cluster::start(1).await;
     let admin = enforce(&cluster).await;
@@ -90,7 +90,7 @@ async fn next(responses: &mut tonic::Streaming<reg::WatchResponse>) -> (u64, Res
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn subscription_added_to_an_open_stream_needs_its_own_permission() {
     let cluster = Cluster::start(1).await;
     let admin = enforce(&cluster).await;

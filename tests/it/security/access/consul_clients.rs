@@ -12,8 +12,9 @@ use tempfile::TempDir;
 use super::setup::{SERVICE, create_token, enforce, registration, set_role};
 use crate::consul;
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn consul_clients_have_the_permissions_of_their_tokens_or_of_the_file() {
     let files = TempDir::with_prefix("quorate-test-").unwrap();
     let path = files.path().join("token");
@@ -61,8 +62,9 @@ async fn consul_clients_have_the_permissions_of_their_tokens_or_of_the_file() {
     .await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn health_indicator_needs_no_token_and_lists_tell_that_rules_apply() {
     let cluster = consul::start(1, "").await;
     let api = consul::api(&cluster, 1);

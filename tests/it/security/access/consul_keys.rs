@@ -70,8 +70,9 @@ async fn each_route_needs_a_rule_for_its_keys() {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn lists_and_indexes_show_nothing_of_other_keys_and_sessions() {
     let cluster = consul::start(1, "").await;
     let [_, registrant, other, reader, owner] = &callers(&cluster).await[..] else {

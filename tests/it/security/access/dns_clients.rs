@@ -61,8 +61,9 @@ async fn dns_clients_have_the_permissions_of_the_token_in_the_file() {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: dns"]
+#[ignore = "long: clients"]
 async fn unknown_token_gets_servfail_without_a_quorum() {
     let files = TempDir::with_prefix("quorate-test-").unwrap();
     let path = files.path().join("token");
@@ -83,8 +84,9 @@ async fn unknown_token_gets_servfail_without_a_quorum() {
     expect(ResponseCode::ServFail).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn invalid_and_expiring_tokens_of_ports_are_in_the_log_and_the_metrics() {
     let files = TempDir::with_prefix("quorate-test-").unwrap();
     let path = files.path().join("token");

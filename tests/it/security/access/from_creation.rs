@@ -33,7 +33,7 @@ async fn store(cluster: &Cluster, admin: &str, role: &str, token: &str) -> Finis
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn new_cluster_never_serves_a_caller_without_a_token() {
     let files = tempfile::tempdir().unwrap();
     let admin = write(files.path(), "admin.token", &"a1".repeat(32));

@@ -182,8 +182,9 @@ async fn each_grpc_method_serves_exactly_the_callers_with_permission() {
     check_all_methods(Interface::Grpc).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: routes"]
+#[ignore = "long: limits"]
 async fn each_http_route_serves_exactly_the_callers_with_permission() {
     check_all_methods(Interface::Http).await;
 }

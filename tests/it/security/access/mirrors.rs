@@ -20,8 +20,9 @@ pub(crate) async fn write_copies(cluster: &Cluster, origin: &str, service: &str,
     assert_eq!(client.write_copies(&origin, changes.collect()).await.unwrap().value, []);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn copies_are_listed_and_renewed_only_with_the_rule_for_all_of_them() {
     let cluster = Cluster::start(1).await;
     write_copies(&cluster, "east", "api", limits::PAGE_SIZE_MAX + 1).await;

@@ -63,8 +63,9 @@ async fn full_quota_refuses_its_team_and_allows_maintenance() {
     put_ok(&api, "/v1/kv/shop/b", "1").await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn usage_and_metrics_name_only_readable_keys() {
     let cluster = Cluster::start(1).await;
     let http = HttpApi::of(cluster.member(1));
@@ -103,8 +104,9 @@ async fn usage_and_metrics_name_only_readable_keys() {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn full_quota_lets_a_holder_release_and_a_standby_wait() {
     let cluster = consul::start(1, "").await;
     let api = consul::api(&cluster, 1);

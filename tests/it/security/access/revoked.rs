@@ -120,7 +120,7 @@ async fn restarted_or_new_member_never_serves_a_revoked_caller() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn unknown_token_is_refused_for_good_only_with_a_quorum() {
     let files = TempDir::with_prefix("quorate-test-").unwrap();
     let audit = files.path().join("audit.log");
@@ -171,7 +171,7 @@ async fn unknown_token_is_refused_for_good_only_with_a_quorum() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn revocation_ends_the_streams_of_the_caller() {
     let cluster = Cluster::start(1).await;
     let admin = enforce(&cluster).await;

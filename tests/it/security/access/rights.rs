@@ -93,7 +93,7 @@ async fn load(admin: &Api) -> Option<u32> {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn lease_without_instances_is_only_for_callers_that_overlap_its_grantor() {
     let cluster = Cluster::start(1).await;
     let admin = enforce(&cluster).await;
@@ -152,7 +152,7 @@ async fn lease_without_instances_is_only_for_callers_that_overlap_its_grantor() 
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn load_is_ignored_without_the_permission_to_register() {
     let cluster = Cluster::start(1).await;
     let admin = enforce(&cluster).await;
@@ -167,7 +167,7 @@ async fn load_is_ignored_without_the_permission_to_register() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn stream_reports_loads_only_while_the_rules_and_the_lease_allow_it() {
     let cluster = Cluster::start(1).await;
     let admin = enforce(&cluster).await;
@@ -206,7 +206,7 @@ async fn stream_reports_loads_only_while_the_rules_and_the_lease_allow_it() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn load_for_a_new_lease_is_accepted_by_every_member() {
     let cluster = Cluster::start(3).await;
     let admin = enforce(&cluster).await;
@@ -260,7 +260,7 @@ fn describe(guards: &[reg::Guard]) -> String {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn reads_show_guards_and_overrides_only_of_readable_services() {
     let cluster = Cluster::start(1).await;
     let admin = enforce(&cluster).await;
@@ -311,7 +311,7 @@ async fn reads_show_guards_and_overrides_only_of_readable_services() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn watches_show_guards_only_of_readable_services() {
     use reg::{event::Change, watch_response::Told};
     let cluster = Cluster::start(1).await;
@@ -358,7 +358,7 @@ async fn watches_show_guards_only_of_readable_services() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn enforcing_again_without_a_token_is_an_ordinary_refusal() {
     let cluster = Cluster::start(1).await;
     enforce(&cluster).await;
@@ -372,7 +372,7 @@ async fn enforcing_again_without_a_token_is_an_ordinary_refusal() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn lease_shows_its_token_only_to_that_token_and_to_readers_of_the_cluster() {
     let cluster = Cluster::start(1).await;
     let admin = enforce(&cluster).await;

@@ -55,7 +55,7 @@ async fn enforce_with_one_token(cluster: &Cluster) -> (Api, pb::CreateTokenRespo
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn expiring_token_with_a_stream_at_another_member_is_a_problem_until_it_is_revoked() {
     let cluster = Cluster::start(3).await;
     let (admin, admin_token) = enforce_with_one_token(&cluster).await;
@@ -107,7 +107,7 @@ async fn expiring_token_with_a_stream_at_another_member_is_a_problem_until_it_is
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn last_use_stops_with_the_last_request() {
     let cluster = Cluster::start(1).await;
     let admin = enforce(&cluster).await;
@@ -128,7 +128,7 @@ async fn last_use_stops_with_the_last_request() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn timeline_names_an_expired_token_once_and_without_an_author() {
     let cluster = Cluster::start(1).await;
     let (admin, admin_token) = enforce_with_one_token(&cluster).await;
@@ -162,7 +162,7 @@ async fn timeline_names_an_expired_token_once_and_without_an_author() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn removing_the_last_way_to_administer_needs_force() {
     let cluster = Cluster::start(1).await;
     let (admin, token) = enforce_with_one_token(&cluster).await;
@@ -197,7 +197,7 @@ async fn removing_the_last_way_to_administer_needs_force() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn concurrent_revocations_leave_one_administrator() {
     let cluster = Cluster::start(1).await;
     let (admin, one) = enforce_with_one_token(&cluster).await;
@@ -214,7 +214,7 @@ async fn concurrent_revocations_leave_one_administrator() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn administrator_token_of_another_member_is_a_way_to_administer() {
     let mut cluster = Cluster::start(1).await;
     let file = cluster.files().join("admin.token");

@@ -16,7 +16,7 @@ fn browser(api: &HttpApi) -> HttpApi {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn image_or_form_of_a_foreign_page_changes_nothing_and_calls_no_instance() {
     let fixture = Fixture::open("").await;
     // Without TLS, the request for an image has neither `Origin` nor `Sec-Fetch-Site`.
@@ -45,7 +45,7 @@ async fn image_or_form_of_a_foreign_page_changes_nothing_and_calls_no_instance()
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn page_under_a_foreign_host_name_needs_a_token_of_its_own() {
     let fixture = Fixture::open("allowed_hosts = ['Registry.example']").await;
     let page = |api: HttpApi, host: &str| {
@@ -88,7 +88,7 @@ async fn page_under_a_foreign_host_name_needs_a_token_of_its_own() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn default_token_of_the_consul_port_does_not_admit_a_foreign_host_name() {
     let fixture = Fixture::with_default_token("consul_token_file").await;
     fixture.set_default_token(&fixture.token("all", &["register default/*"]).await);

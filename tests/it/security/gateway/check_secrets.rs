@@ -52,7 +52,7 @@ fn client(fixture: &Fixture, token: &str) -> Client {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn secrets_of_checks_are_returned_only_to_callers_that_may_register() {
     let (fixture, owner) = registered().await;
     let token = fixture
@@ -83,7 +83,7 @@ async fn secrets_of_checks_are_returned_only_to_callers_that_may_register() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn redacted_checks_cannot_be_registered() {
     let (fixture, owner) = registered().await;
     let complete = owner.get(INSTANCE).await.ok()["instance"].take();
@@ -117,7 +117,7 @@ async fn redacted_checks_cannot_be_registered() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn snapshot_with_secrets_of_checks_needs_the_permission_to_read_all_keys() {
     let (fixture, _) = registered().await;
     let token = fixture.token("metrics", &["cluster-read", "read */*"]).await;

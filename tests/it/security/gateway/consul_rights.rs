@@ -9,7 +9,7 @@ use crate::consul::{lists::compare_after_random_changes, put, put_ok};
 const CATALOG_REGISTER: &str = "/v1/catalog/register";
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn ids_that_another_service_uses_on_the_same_node_do_not_block_its_owner() {
     let fixture = Fixture::enforcing("").await;
     let db = fixture.token("db", &["register default/db", "read default/*"]).await;
@@ -30,7 +30,7 @@ async fn ids_that_another_service_uses_on_the_same_node_do_not_block_its_owner()
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn index_does_not_reveal_which_services_and_nodes_exist() {
     let fixture = Fixture::enforcing("").await;
     let admin = fixture.consul().with_token(ADMIN_TOKEN);
@@ -57,7 +57,7 @@ async fn index_does_not_reveal_which_services_and_nodes_exist() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn registration_on_a_node_of_others_needs_a_rule_for_nodes() {
     let fixture = Fixture::enforcing("").await;
     let node =
@@ -86,7 +86,7 @@ async fn registration_on_a_node_of_others_needs_a_rule_for_nodes() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn deregistration_does_not_reveal_whether_a_node_exists() {
     let fixture = Fixture::enforcing("").await;
     let owner = fixture.token("owner", &["register consul/nodes"]).await;
@@ -104,7 +104,7 @@ async fn deregistration_does_not_reveal_whether_a_node_exists() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn leases_that_measure_several_ttl_checks_cannot_be_taken_first() {
     let fixture = Fixture::enforcing("").await;
     let ads = fixture.token("ads", &["register default/ads"]).await;
@@ -118,7 +118,7 @@ async fn leases_that_measure_several_ttl_checks_cannot_be_taken_first() {
 }
 
 #[tokio::test]
-#[ignore = "long: routes"]
+#[ignore = "long: limits"]
 async fn updated_lists_of_restricted_tokens_equal_newly_rendered_ones() {
     let fixture = Fixture::enforcing("").await;
     let tokens = [

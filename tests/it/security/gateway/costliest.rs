@@ -45,7 +45,7 @@ enum Route {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: routes"]
+#[ignore = "long: limits"]
 async fn no_route_lets_a_caller_without_rights_take_memory_or_cause_a_lapse() {
     let fixture = Fixture::with_default_token("dns_token_file").await;
     let token = fixture.token("nobody", &[]).await;

@@ -74,8 +74,9 @@ async fn each_route_serves_only_the_callers_with_its_rule() {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn refusal_does_not_reveal_whether_an_instance_exists() {
     let fixture = Fixture::enforcing("").await;
     fixture
@@ -92,8 +93,9 @@ async fn refusal_does_not_reveal_whether_an_instance_exists() {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn vip_of_another_service_needs_its_rule_in_every_api() {
     let fixture = Fixture::enforcing("").await;
     let token = fixture.token("shop", &["register default/shop"]).await;
@@ -127,8 +129,9 @@ async fn vip_of_another_service_needs_its_rule_in_every_api() {
     assert_eq!(vips, ["b shop", "c shop", "d payments"]);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn default_token_applies_only_to_clients_without_a_token_and_not_to_foreign_pages() {
     let fixture = Fixture::with_default_token("eureka_token_file").await;
     let eureka = fixture.eureka();
@@ -152,8 +155,9 @@ async fn default_token_applies_only_to_clients_without_a_token_and_not_to_foreig
     assert_eq!(form.send("POST", "/eureka/apps/SHOP", body).await.status, 403);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn missing_token_gets_advice_for_the_clients_of_each_api() {
     let fixture = Fixture::with_default_token("eureka_token_file").await;
     let eureka = fixture.eureka().send("GET", "apps", String::new()).await;
@@ -164,8 +168,9 @@ async fn missing_token_gets_advice_for_the_clients_of_each_api() {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn removal_of_the_override_up_needs_the_right_to_register() {
     let fixture = Fixture::with_default_token("eureka_token_file").await;
     let token = fixture.token("operator", &["operate default/shop"]).await;

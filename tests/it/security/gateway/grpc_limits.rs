@@ -18,7 +18,7 @@ use crate::grpc_api::{
 };
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn request_of_exactly_the_limit_is_accepted_and_one_with_too_many_elements_is_not() {
     let fixture = Fixture::open("").await;
     let api = Api::of(fixture.member()).await;
@@ -39,7 +39,7 @@ async fn request_of_exactly_the_limit_is_accepted_and_one_with_too_many_elements
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn reflection_stream_does_not_delay_a_stop() {
     let fixture = Fixture::open("").await;
     let mut client = ServerReflectionClient::new(wire::channel(fixture.member()).await);
@@ -50,7 +50,7 @@ async fn reflection_stream_does_not_delay_a_stop() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn long_request_is_answered_without_the_end_of_its_stream() {
     let fixture = Fixture::open("").await;
     let mut long = Vec::new();
@@ -61,7 +61,7 @@ async fn long_request_is_answered_without_the_end_of_its_stream() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn request_for_reflection_is_too_short_for_long_echoes() {
     let fixture = Fixture::open("").await;
     let request = ServerReflectionRequest {

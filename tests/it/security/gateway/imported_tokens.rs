@@ -25,7 +25,7 @@ async fn statuses(fixture: &Fixture) -> [u16; 4] {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn imported_secret_works_in_each_api_until_it_expires_or_is_revoked() {
     let file = NamedTempFile::with_prefix("quorate-test-").unwrap();
     fs::write(file.path(), SECRET).unwrap();
@@ -78,14 +78,14 @@ async fn imported_secret_works_in_each_api_until_it_expires_or_is_revoked() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn administrator_token_in_the_file_of_a_port_grants_nothing() {
     let fixture = Fixture::enforcing("consul_token_file = 'DIRECTORY/token'").await;
     assert_eq!(fixture.consul().get("/v1/catalog/services").await.status, 403);
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn malformed_import_is_refused_without_its_secret() {
     let fixture = Fixture::enforcing("").await;
     for (body, words) in [

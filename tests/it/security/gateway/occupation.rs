@@ -41,7 +41,7 @@ async fn status(connection: &mut TcpStream) -> String {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn caller_without_rights_is_refused_before_its_body_arrives() {
     let fixture = Fixture::enforcing("").await;
     let token = format!("authorization: Bearer {}\r\n", fixture.token("nobody", &[]).await);
@@ -65,7 +65,7 @@ async fn caller_without_rights_is_refused_before_its_body_arrives() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn head_of_a_request_is_limited() {
     let fixture = Fixture::open("").await;
     for port in [fixture.client_port(), fixture.consul_port(), fixture.eureka_port()] {
@@ -78,7 +78,7 @@ async fn head_of_a_request_is_limited() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn blocking_queries_on_one_http_2_connection_are_limited_to_the_share_of_their_caller() {
     let fixture = Fixture::open("client_connections_max = 40").await;
     let index = fixture.consul().get("/v1/health/service/web").await.headers["x-consul-index"].clone();
@@ -101,7 +101,7 @@ async fn blocking_queries_on_one_http_2_connection_are_limited_to_the_share_of_t
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn one_address_does_not_take_all_dns_connections() {
     let fixture = Fixture::open("").await;
     let mut held = Vec::new();
@@ -118,7 +118,7 @@ async fn one_address_does_not_take_all_dns_connections() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn responses_of_instances_take_no_more_memory_than_their_text() {
     let fixture = Fixture::open("").await;
     #[expect(clippy::disallowed_methods, reason = "this is the instance, and no part of a member")]
@@ -149,7 +149,7 @@ async fn responses_of_instances_take_no_more_memory_than_their_text() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn error_of_the_consul_api_repeats_only_the_beginning_of_a_request() {
     let fixture = Fixture::open("").await;
     let unknown_field = json!({"Name": "web", "a".repeat(200_000): 1});

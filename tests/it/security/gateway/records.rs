@@ -22,7 +22,7 @@ async fn wait_for_line(fixture: &Fixture, expected: Value) {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn each_request_is_counted_once_under_its_own_name() {
     let fixture = Fixture::open("").await;
     let service = json!({"Name": "web", "Address": "10.0.0.1", "Check": {"TTL": "60s", "Status": "passing"}});
@@ -48,7 +48,7 @@ async fn each_request_is_counted_once_under_its_own_name() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn each_kind_of_refusal_has_a_line_with_the_name_of_its_route() {
     let fixture = Fixture::enforcing("").await;
     let refused = |method, result| wait_for_line(&fixture, json!({"method": method, "result": result}));
@@ -77,7 +77,7 @@ async fn each_kind_of_refusal_has_a_line_with_the_name_of_its_route() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn audit_names_the_keys_of_the_consul_api_without_their_values() {
     let fixture = Fixture::enforcing("").await;
     let admin = fixture.consul().with_token(ADMIN_TOKEN);
@@ -101,7 +101,7 @@ async fn audit_names_the_keys_of_the_consul_api_without_their_values() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn forwarded_address_counts_only_from_a_trusted_proxy() {
     let fixture = Fixture::open("trusted_proxies = ['127.0.0.9/32']").await;
     for (source, id) in [(8, "direct"), (9, "proxied")] {

@@ -35,7 +35,7 @@ async fn connect(
 }
 
 #[tokio::test]
-#[ignore = "long: routes"]
+#[ignore = "long: limits"]
 async fn address_that_reads_no_responses_loses_only_its_own_connections() {
     // Unlike long responses, short responses never expire. So the result does not depend on the speed of the machine.
     let (fixture, mut body) = (Fixture::open("").await, instance());
@@ -65,7 +65,7 @@ async fn address_that_reads_no_responses_loses_only_its_own_connections() {
 }
 
 #[tokio::test]
-#[ignore = "long: routes"]
+#[ignore = "long: limits"]
 async fn invalid_requests_are_read_only_while_their_client_reads_the_resets() {
     let (fixture, socket) = (Fixture::open("").await, TcpSocket::new_v4().unwrap());
     socket.set_recv_buffer_size(64 << 10).unwrap();

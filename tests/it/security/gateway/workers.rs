@@ -14,7 +14,7 @@ use super::{Fixture, instance};
 use crate::http::client::HttpApi;
 
 #[tokio::test]
-#[ignore = "long: routes"]
+#[ignore = "long: limits"]
 async fn workers_translate_long_responses() {
     const INSTANCES: usize = 40;
     const READS: usize = 6;
@@ -46,7 +46,7 @@ async fn workers_translate_long_responses() {
 }
 
 #[tokio::test]
-#[ignore = "long: routes"]
+#[ignore = "long: limits"]
 async fn readers_of_a_service_share_the_memory_of_its_translation() {
     const INSTANCES: usize = 400;
     const PATH: &str = "/v1/services/big/instances";
@@ -69,7 +69,7 @@ async fn readers_of_a_service_share_the_memory_of_its_translation() {
 }
 
 #[tokio::test]
-#[ignore = "long: routes"]
+#[ignore = "long: limits"]
 async fn workers_parse_long_requests() {
     let fixture = Fixture::open("client_threads = 1").await;
     let map: Value = (0..18_000).map(|number: u32| (number.to_string(), "")).collect();
@@ -95,7 +95,7 @@ async fn workers_parse_long_requests() {
 }
 
 #[tokio::test]
-#[ignore = "long: routes"]
+#[ignore = "long: limits"]
 async fn long_reads_and_writes_do_not_wait_behind_lists() {
     const LISTS: usize = 200;
     let fixture = Fixture::open("client_threads = 1").await;
@@ -118,7 +118,7 @@ async fn long_reads_and_writes_do_not_wait_behind_lists() {
 }
 
 #[tokio::test]
-#[ignore = "long: routes"]
+#[ignore = "long: limits"]
 async fn list_that_waits_for_a_quorum_occupies_no_worker() {
     // With this timeout, a request reaches its time limit before the member notices that it is cut off.
     let cluster = Cluster::start_with(3, "client_threads = 1\nelection_timeout_max_ms = 10000\n").await;
@@ -141,7 +141,7 @@ async fn list_that_waits_for_a_quorum_occupies_no_worker() {
 }
 
 #[tokio::test]
-#[ignore = "long: routes"]
+#[ignore = "long: limits"]
 async fn confirmed_list_needs_no_quorum_for_its_pages() {
     let cluster = Cluster::start_with(3, "client_threads = 1\n").await;
     let (http, mut lists) = (HttpApi::of(cluster.member(3)), JoinSet::new());

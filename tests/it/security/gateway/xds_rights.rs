@@ -60,8 +60,9 @@ async fn stream_has_the_services_that_its_token_may_read_until_the_token_is_revo
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn metadata_may_only_contain_a_valid_token_that_can_only_read() {
     let fixture = Fixture::enforcing("").await;
     let writer = fixture.token("writer", &["read */*", "register default/web"]).await;

@@ -144,7 +144,7 @@ async fn start_released(cluster: &mut Cluster, environment: &ProcessEnvironment,
 }
 
 #[tokio::test]
-#[ignore = "long: upgrades"]
+#[ignore = "long: clusters"]
 async fn no_call_fails_while_an_open_cluster_of_the_last_release_is_upgraded_and_closed() {
     let Some(release) = Release::last() else { return };
     let mut cluster = Cluster::empty();
@@ -168,7 +168,7 @@ async fn no_call_fails_while_an_open_cluster_of_the_last_release_is_upgraded_and
 }
 
 #[tokio::test]
-#[ignore = "long: upgrades"]
+#[ignore = "long: clusters"]
 async fn cluster_with_certificates_and_tokens_of_the_last_release_upgrades_without_a_change() {
     // In namespaces, because the members listen on all addresses.
     let name = "security::secret::under_load::cluster_with_certificates_and_tokens_of_the_last_release_upgrades_without_a_change";

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use super::{instances, metric, origin, pull, register, start, stop, wait_for_instances, wait_for_metric, words};
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn second_source_under_one_name_is_refused() {
     let (source, other, target) = tokio::join!(
         Box::pin(Cluster::start(1)),

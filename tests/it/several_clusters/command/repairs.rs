@@ -6,7 +6,7 @@ use quorate_tests::{Cluster, Process, SETTLED_WITHIN, ensure, eventually, id, se
 use super::{instances, pull, register, start, stop, words};
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn mirror_copies_each_listed_namespace_and_no_other() {
     let (source, target) = tokio::join!(Cluster::start(1), Cluster::start(1));
     let client = |cluster: &Cluster, namespace: &str| cluster.client().with_namespace(namespace.parse().unwrap());

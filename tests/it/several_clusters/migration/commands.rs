@@ -33,6 +33,7 @@ async fn stored_keys(site: &Site) -> u64 {
     site.keys().store().await.unwrap().value.keys
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: mirrors"]
 async fn check_names_obstacles_and_what_its_token_cannot_see() {
@@ -95,6 +96,7 @@ async fn check_names_obstacles_and_what_its_token_cannot_see() {
     assert_eq!(names(&report, "blocks", "checks"), ["service:aliased"]);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: mirrors"]
 async fn copy_keeps_different_keys_and_writes_none_unless_they_fit() {
@@ -138,6 +140,7 @@ async fn copy_keeps_different_keys_and_writes_none_unless_they_fit() {
     site.wait_for(QUORATE, "/v1/kv/b?raw", SECRET).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: mirrors"]
 async fn token_gains_and_changes_rights_only_with_flags_and_is_named_after_its_deletion() {
@@ -168,6 +171,7 @@ async fn token_gains_and_changes_rights_only_with_flags_and_is_named_after_its_d
     copy("--allow-implied-rights", 1, "blocks", 403).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: mirrors"]
 async fn key_that_changes_during_the_copy_blocks() {
@@ -203,6 +207,7 @@ fn value(number: u32) -> Vec<u8> {
         .repeat(if number < 320 { 128 << 10 } else { 16 })
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: mirrors"]
 async fn copy_of_100000_keys_stays_below_a_memory_cap_and_loses_nothing_after_a_kill() {

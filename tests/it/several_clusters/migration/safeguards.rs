@@ -55,6 +55,7 @@ async fn repeated_copy_undoes_changes_in_quorate_only_below_a_given_prefix() {
     assert_eq!(names(&report, "blocks", "keys"), ["typo/"]);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: mirrors"]
 async fn copy_through_a_client_agent_writes_nothing() {
@@ -93,6 +94,7 @@ async fn copy_through_a_client_agent_writes_nothing() {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: mirrors"]
 async fn copy_neither_restores_a_revoked_token_nor_exposes_keys() {

@@ -40,7 +40,7 @@ async fn assert_drain_has_one_laggard(api: &Connection, timeout_ms: u32) {
 }
 
 #[tokio::test]
-#[ignore = "long: teams"]
+#[ignore = "long: limits"]
 async fn short_lists_pass_a_long_list_that_waits_for_memory() {
     let site = Site::start(ProcessEnvironment::default(), "a").await;
     let (api, names) = (site.native().await, long_names(500));
@@ -62,7 +62,7 @@ async fn short_lists_pass_a_long_list_that_waits_for_memory() {
 }
 
 #[tokio::test]
-#[ignore = "long: teams"]
+#[ignore = "long: limits"]
 async fn simultaneous_responses_stay_within_the_share_of_their_caller() {
     let site = Site::start(ProcessEnvironment::default(), "a").await;
     let connections = join_all((0..3).map(|_| site.native())).await;
@@ -79,7 +79,7 @@ async fn simultaneous_responses_stay_within_the_share_of_their_caller() {
 }
 
 #[tokio::test]
-#[ignore = "long: teams"]
+#[ignore = "long: limits"]
 async fn drain_waits_for_an_evicted_client() {
     let site = Site::start(ProcessEnvironment::default(), "a").await;
     let (proxy, frozen) = (site.native().await, site.native().await);
@@ -96,7 +96,7 @@ async fn drain_waits_for_an_evicted_client() {
 }
 
 #[tokio::test]
-#[ignore = "long: teams"]
+#[ignore = "long: limits"]
 async fn drain_waits_for_a_client_whose_names_were_refused() {
     let site = Site::start(ProcessEnvironment::default(), "a").await;
     let (api, channel) = (site.native().await, wire::channel(site.cluster.member(1)).await);

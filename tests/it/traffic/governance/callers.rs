@@ -110,8 +110,9 @@ async fn lookups_of_all_protocols_are_counted_also_when_responses_are_cached() {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn watches_and_blocking_queries_are_present_until_they_end_and_readers_are_apart() {
     let cluster = start(1).await;
     let api = HttpApi::of(cluster.member(1));
@@ -137,8 +138,9 @@ async fn watches_and_blocking_queries_are_present_until_they_end_and_readers_are
     assert_eq!(texts(&listed["readers"], "/name"), ["mirror"]);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn version_selects_the_callers_that_no_other_version_satisfies() {
     let cluster = Cluster::start(1).await;
     let api = HttpApi::of(cluster.member(1));
@@ -152,8 +154,9 @@ async fn version_selects_the_callers_that_no_other_version_satisfies() {
     assert_eq!(callers(&api, "service=web&version=1.4.0", &["name"]).await, [""; 0]);
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn lookups_in_any_case_count_for_every_spelling_also_the_agent_health_of_consul() {
     let cluster = start(1).await;
     let (api, consul) = (HttpApi::of(cluster.member(1)), consul::api(&cluster, 1));
@@ -190,8 +193,9 @@ async fn command_warns_about_a_mistyped_service_or_version() {
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn peers_return_only_the_callers_and_readers_of_services_that_the_token_may_operate() {
     let cluster = Cluster::start(2).await;
     let (serving, listing) = (HttpApi::of(cluster.member(1)), HttpApi::of(cluster.member(2)));
@@ -255,8 +259,9 @@ pub(super) async fn ask_for_invented_names(dns: DnsClient, numbers: Range<u32>) 
     join_all(asking).await;
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: routes"]
+#[ignore = "long: limits"]
 async fn invented_names_fill_only_their_share_and_displace_no_real_caller() {
     let cluster = start(1).await;
     let (api, dns) = (HttpApi::of(cluster.member(1)), DnsClient::of(&cluster, 1));

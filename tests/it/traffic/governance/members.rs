@@ -37,7 +37,7 @@ async fn start_with_callers() -> Cluster {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn member_without_lookups_lists_those_of_its_peers_and_the_shorter_observation_after_a_restart() {
     let cluster = start_with_callers().await;
     let api = |number| HttpApi::of(cluster.member(number));

@@ -57,6 +57,7 @@ async fn metrics_have_states_minimums_loads_and_lookups_and_omit_missing_values(
     assert!(table.contains("empty") && table.contains("web"), "{table}");
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn page_of_metrics_has_the_first_10_000_services_and_states_that_there_are_more() {

@@ -56,8 +56,9 @@ async fn commands_below_the_minimum_have_an_exit_code_of_their_own_and_need_forc
     }
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn owners_deregistrations_consul_clients_and_unavailable_instances_are_exempt() {
     let cluster = super::start(1).await;
     let (api, consul) = (HttpApi::of(cluster.member(1)), consul::api(&cluster, 1));

@@ -94,8 +94,9 @@ async fn withdrawal(cluster: &Cluster, api: &HttpApi) {
     assert!(table.contains("leaks"), "{table}");
 }
 
+#[cfg(feature = "long")]
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn every_member_has_the_causes_of_a_lapse_a_failed_check_a_drain_a_guard_and_an_override() {
     let cluster = Cluster::start(3).await;
     cluster.converge(SETTLED_WITHIN).await;

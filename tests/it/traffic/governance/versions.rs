@@ -15,7 +15,7 @@ use crate::{
 };
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: processes"]
 async fn overrides_of_versions_follow_the_others_and_count_towards_the_page_size() {
     let cluster = Cluster::start(1).await;
     let api = HttpApi::of(cluster.member(1));

@@ -53,7 +53,7 @@ async fn clients(admin: &Host) -> Vec<Value> {
 }
 
 #[tokio::test]
-#[ignore = "long: xds"]
+#[ignore = "long: clients"]
 async fn token_sees_only_its_services_until_it_is_revoked() {
     if !is_installed() {
         return;
@@ -98,7 +98,7 @@ async fn token_sees_only_its_services_until_it_is_revoked() {
 }
 
 #[tokio::test]
-#[ignore = "long: xds"]
+#[ignore = "long: clients"]
 async fn grpc_client_is_refused_with_a_writing_token_or_without_one() {
     if !is_installed() {
         return;

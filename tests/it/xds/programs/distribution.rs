@@ -45,7 +45,7 @@ async fn assert_shares(callers: &[Caller], case: &str, weights: &[(u16, u32)]) {
 }
 
 #[tokio::test]
-#[ignore = "long: xds"]
+#[ignore = "long: clients"]
 async fn calls_follow_registered_and_overridden_weights() {
     if !is_installed() {
         return;
@@ -87,7 +87,7 @@ async fn calls_follow_registered_and_overridden_weights() {
 }
 
 #[tokio::test]
-#[ignore = "long: xds"]
+#[ignore = "long: clients"]
 async fn calls_prefer_the_zone_then_the_region_then_the_rest() {
     if !is_installed() {
         return;
@@ -140,7 +140,7 @@ async fn calls_prefer_the_zone_then_the_region_then_the_rest() {
 }
 
 #[tokio::test]
-#[ignore = "long: xds"]
+#[ignore = "long: clients"]
 async fn names_select_namespace_tag_and_protocol_also_on_demand() {
     if !is_installed() {
         return;

@@ -52,7 +52,7 @@ async fn start_stopped_members(cluster: &Cluster) {
 }
 
 #[tokio::test]
-#[ignore = "long: xds"]
+#[ignore = "long: clients"]
 async fn no_request_fails_when_the_serving_member_and_then_the_quorum_are_lost() {
     if !is_installed() {
         return;
@@ -119,7 +119,7 @@ async fn no_request_fails_when_the_serving_member_and_then_the_quorum_are_lost()
 }
 
 #[tokio::test]
-#[ignore = "long: xds"]
+#[ignore = "long: clients"]
 async fn restarted_member_does_not_send_its_older_state() {
     if !is_installed() {
         return;

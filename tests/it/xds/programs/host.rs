@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use super::{list, number};
 use crate::http::client::HttpApi;
 
-/// The programs that `.ci/long xds` installs.
+/// The programs that `.ci/long clients` installs.
 const INSTALLED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/xds-programs/bin");
 
 const GO_CALLER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/xds-go/caller");
@@ -67,7 +67,7 @@ pub(super) struct Counts {
 pub(crate) fn is_installed() -> bool {
     let is_installed = Path::new(INSTALLED).join("envoy").exists();
     if !is_installed {
-        skip("Envoy and grpcio are not installed: run `.ci/long xds`");
+        skip("Envoy and grpcio are not installed: run `.ci/long clients`");
     }
     is_installed
 }

@@ -211,7 +211,7 @@ async fn wait_for_acknowledgements(member: &Member, count: usize) {
 }
 
 #[tokio::test]
-#[ignore = "long: xds"]
+#[ignore = "long: clients"]
 async fn no_client_rejects_random_registrations() {
     if !is_installed() {
         return;
@@ -260,7 +260,7 @@ async fn no_client_rejects_random_registrations() {
 }
 
 #[tokio::test]
-#[ignore = "long: xds"]
+#[ignore = "long: clients"]
 async fn odd_host_headers_do_not_end_the_stream_of_envoy() {
     if !is_installed() {
         return;

@@ -60,7 +60,7 @@ async fn restart_member(cluster: &Cluster) {
 }
 
 #[tokio::test]
-#[ignore = "long: xds"]
+#[ignore = "long: clients"]
 async fn no_call_of_any_client_fails_in_a_rolling_restart_during_which_a_member_dies() {
     if !is_installed() {
         return;
@@ -102,7 +102,7 @@ async fn no_call_of_any_client_fails_in_a_rolling_restart_during_which_a_member_
 }
 
 #[tokio::test]
-#[ignore = "long: xds"]
+#[ignore = "long: clients"]
 async fn only_instance_gets_calls_as_soon_as_it_is_back() {
     if !is_installed() {
         return;
@@ -141,7 +141,7 @@ async fn only_instance_gets_calls_as_soon_as_it_is_back() {
 }
 
 #[tokio::test]
-#[ignore = "long: xds"]
+#[ignore = "long: clients"]
 async fn calls_wait_for_a_slow_successor_when_all_instances_are_replaced_at_once() {
     if !is_installed() {
         return;

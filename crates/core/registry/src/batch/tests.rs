@@ -273,15 +273,14 @@ async fn all_entries_are_applied_and_the_last_revision_is_returned() {
 #[tokio::test(start_paused = true)]
 async fn batch_is_not_started_while_others_use_the_whole_limit() {
     let (script, _) = ScriptedConsensus::new(Some(1));
-    let gate = Gate::new(Limits::default());
+    let gate = Gate::new(Limits {
+        writes_in_flight_max: 1,
+        ..Limits::default()
+    });
     let limit = deadline(Duration::from_secs(1));
-    let others = Cost::of(
-        CallerKey::Unknown,
-        &Command::Mutate(deregister(0)),
-        512 << 10,
-        &State::default(),
-    );
-    let _reservation = gate.reserve(&others, &limit).await.unwrap();
+    let command = Command::Mutate(deregister(0));
+    let prepared = gate.prepare(CallerKey::Unknown, &command, Authorization::default(), &State::default());
+    let _admission = gate.reserve(prepared.unwrap().1, &limit).await.unwrap();
     let BatchRun { outcomes, .. } = run_with(&gate, &script, two_waves(), None).await;
     assert!(
         outcomes

@@ -165,7 +165,7 @@ impl Membership {
             Decision::Apply(change) => self.apply_change(change, deadline).await.map(|()| outcome(true)),
             Decision::AlreadyDone => Ok(outcome(false)),
             Decision::StepDown => Err(self.step_down(deadline).await),
-            Decision::Running(reason) => Err(ChangeFailure::Retryable(ChangeError::Refused(reason))),
+            Decision::NotYet(reason) => Err(ChangeFailure::Retryable(ChangeError::Refused(reason))),
             Decision::Refuse(reason) => Err(ChangeError::Refused(reason).into()),
             Decision::NoQuorum(problem) => Err(ChangeFailure::Retryable(ChangeError::Busy(problem))),
             Decision::NotFound(_) => Err(ChangeError::NotFound.into()),

@@ -117,7 +117,7 @@ fn next_step(rules: &MembershipRules<'_>, is_joint: bool) -> Option<PromoterStep
         match decision {
             Decision::Apply(change) => return Some(PromoterStep::Apply(change)),
             Decision::StepDown => return Some(PromoterStep::TransferLeadership),
-            Decision::Running(reason) | Decision::Refuse(reason) | Decision::NoQuorum(reason) => {
+            Decision::NotYet(reason) | Decision::Refuse(reason) | Decision::NoQuorum(reason) => {
                 blocked = blocked.or(Some(PromoterStep::Blocked(reason)));
             }
             Decision::AlreadyDone | Decision::NotFound(_) => {}

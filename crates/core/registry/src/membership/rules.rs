@@ -32,7 +32,7 @@ pub(super) enum Decision {
     /// Another member has to make the change, because it removes the leader or its vote.
     StepDown,
     /// Refuse for this reason, which may disappear within moments.
-    Running(String),
+    NotYet(String),
     /// Refuse for this reason.
     Refuse(String),
     /// No leader can commit the change, because too few voters respond.
@@ -80,7 +80,7 @@ impl MembershipRules<'_> {
             ));
         }
         if let Some(reason) = self.unfit_reason(member) {
-            return Decision::Running(reason);
+            return Decision::NotYet(reason);
         }
         let voters: Vec<_> = self.voters().into_iter().chain([id]).collect();
         self.apply_with_quorum(&voters, MembershipChange::Promote(id))
@@ -131,7 +131,7 @@ impl MembershipRules<'_> {
             };
         };
         if let Some(reason) = self.unfit_reason(new_member) {
-            return Decision::Running(reason);
+            return Decision::NotYet(reason);
         }
         let mut voters = self.voters();
         if voters == [old] {
@@ -182,7 +182,7 @@ impl MembershipRules<'_> {
             return Decision::NoQuorum(problem);
         }
         match self.shortage(voters) {
-            Some(shortage) => Decision::Running(format!(
+            Some(shortage) => Decision::NotYet(format!(
                 "the cluster would lose its quorum: {shortage}; {}",
                 shortage.advice()
             )),

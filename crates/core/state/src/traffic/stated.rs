@@ -65,15 +65,7 @@ fn exact_weights(metadata: &Metadata, of_consul: Option<ConsulWeights>) -> Optio
         .or(of_consul)
 }
 
-/// The weights in the metadata of an instance.
-pub(crate) fn stated_weights(metadata: &Metadata) -> Option<ExactWeights> {
-    exact_weights(metadata, consul_attributes(metadata).and_then(|it| it.weights))
-}
 
-/// Whether the metadata of an instance records a maintenance.
-pub(crate) fn states_maintenance(metadata: &Metadata) -> bool {
-    consul_attributes(metadata).is_some_and(|it| it.maintenance.is_some())
-}
 
 /// The properties that follow from the registration alone. Invalid texts state nothing.
 pub(super) fn traffic(instance: &Instance, level: FeatureLevel) -> Traffic {

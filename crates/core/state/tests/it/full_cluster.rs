@@ -72,13 +72,13 @@ fn fill_quotas(limit: u64, words: &str, add: fn(&str, Range<u64>) -> Command) {
 }
 
 #[test]
-#[ignore = "long: teams"]
+#[ignore = "long: limits"]
 fn quotas_divide_a_million_instances() {
     fill_quotas(1_000_000, "instances of the cluster", instances);
 }
 
 #[test]
-#[ignore = "long: teams"]
+#[ignore = "long: limits"]
 fn quotas_divide_half_a_million_keys() {
     fill_quotas(500_000, "keys of the cluster", keys);
 }
@@ -94,7 +94,7 @@ fn with_two_tokens() -> Node {
 }
 
 #[test]
-#[ignore = "long: teams"]
+#[ignore = "long: limits"]
 fn token_with_all_leases_leaves_a_reserve_to_another_token() {
     let mut node = with_two_tokens();
     for incarnation in 1..=1_048_576 {
@@ -106,7 +106,7 @@ fn token_with_all_leases_leaves_a_reserve_to_another_token() {
 }
 
 #[test]
-#[ignore = "long: teams"]
+#[ignore = "long: limits"]
 fn token_with_all_retained_outcomes_loses_only_its_own() {
     let mut node = with_two_tokens();
     let mut leases = Vec::new();

@@ -80,7 +80,7 @@ fn victim(dir: &Path, engine: StorageEngine, round: u64, rng: &mut StdRng) -> Ch
 }
 
 #[test]
-#[ignore = "long: power"]
+#[ignore = "long: faults"]
 fn acknowledged_entries_survive_kills_during_writes() {
     let seed = seed();
     for engine in ENGINES {
@@ -106,7 +106,7 @@ fn kill_at_work(engine: StorageEngine, seed: u64) {
 }
 
 #[test]
-#[ignore = "long: power"]
+#[ignore = "long: faults"]
 fn directory_opens_after_repeated_kills_during_its_open() {
     let seed = seed();
     for engine in ENGINES {

@@ -151,7 +151,7 @@ fn acknowledged_entries_of_both_engines_survive_a_power_loss() {
 }
 
 #[test]
-#[ignore = "long: power"]
+#[ignore = "long: faults"]
 fn acknowledged_entries_survive_repeated_power_losses() {
     lose_power_with_each_engine(VICTIMS);
 }
@@ -194,7 +194,7 @@ fn lose_power(engine: StorageEngine, recorder: &Path, seed: u64, victims: u64) {
 }
 
 #[test]
-#[ignore = "long: power"]
+#[ignore = "long: faults"]
 fn missing_fdatasync_is_detected() {
     let home = TempDir::new().unwrap();
     let Some(recorder) = recorder(home.path()) else {
@@ -236,7 +236,7 @@ fn lose_power_without_fdatasync(engine: StorageEngine, recorder: &Path, seed: u6
 const IMAGES_PER_POINT: usize = 5;
 
 #[test]
-#[ignore = "long: power"]
+#[ignore = "long: faults"]
 fn long_entry_is_whole_or_absent_after_a_power_loss_at_any_point() {
     let home = TempDir::new().unwrap();
     let Some(recorder) = recorder(home.path()) else {

@@ -161,19 +161,6 @@ mod tests {
         assert_eq!(closed, [2, 3, 4]);
     }
 
-    #[test]
-    fn room_shrinks_first_for_the_address_that_keeps_connections_busy() {
-        let (connections, mut open) = (Connections::new(160), Vec::new());
-        let [busy, quiet] = [1, 2].map(|host| CallerKey::from(IpAddr::from([10, 0, 0, host])));
-        for (count, room) in [(80, Room::Ample), (81, Room::Scarce), (128, Room::Scarce)] {
-            open.resize_with(count, || {
-                let mut entry = connections.add(busy, AbortHandle::new_pair().0);
-                entry.set_busy(true);
-                entry
-            });
-            assert_eq!([busy, quiet].map(|it| connections.room_for(it)), [room, Room::Ample]);
-        }
-    }
 
     #[test]
     fn largest_address_loses_its_least_recently_used_idle_connection() {
@@ -196,6 +183,6 @@ mod tests {
         }
         drop(open);
         let state = connections.state();
-        assert_eq!((state.len, state.busy, state.by_caller.len()), (0, 0, 0));
+        assert_eq!((state.len, state.by_caller.len()), (0, 0));
     }
 }

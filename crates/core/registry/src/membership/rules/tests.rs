@@ -57,7 +57,7 @@ fn rules(status: &Status) -> MembershipRules<'_> {
 
 #[track_caller]
 fn assert_reason(decision: &Decision, parts: &[&str]) {
-    let (Decision::Running(reason) | Decision::Refuse(reason) | Decision::NoQuorum(reason)) = decision else {
+    let (Decision::NotYet(reason) | Decision::Refuse(reason) | Decision::NoQuorum(reason)) = decision else {
         panic!("{decision:?}");
     };
     assert!(parts.iter().all(|part| reason.contains(part)), "{reason}");
@@ -169,7 +169,7 @@ fn member_counts_as_silent_only_after_the_limit() {
     assert!(matches!(with_response_time(SILENCE_MAX), Decision::Apply(_)));
     assert!(matches!(
         with_response_time(SILENCE_MAX + Duration::from_millis(1)),
-        Decision::Running(_)
+        Decision::NotYet(_)
     ));
 }
 

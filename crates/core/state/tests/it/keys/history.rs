@@ -84,7 +84,7 @@ fn history_over_its_budget_drops_the_versions_of_the_largest_prefix_that_were_re
 }
 
 #[test]
-#[ignore = "long: routes"]
+#[ignore = "long: limits"]
 fn deletion_of_a_large_store_leaves_the_history_below_twice_its_budget() {
     let mut store = Store::new();
     // These are dropped first, and use up the work of the entry.
@@ -104,7 +104,7 @@ fn deletion_of_a_large_store_leaves_the_history_below_twice_its_budget() {
 }
 
 #[test]
-#[ignore = "long: routes"]
+#[ignore = "long: limits"]
 fn forgotten_deletion_prevents_rollbacks_to_earlier_revisions() {
     let mut store = Store::new();
     store.run(transaction().set_history_depth(prefix("many/"), Some(depth(0))));

@@ -216,7 +216,7 @@ fn locks_that_are_lost_leave_only_their_marks_after_their_delay() {
 }
 
 #[test]
-#[ignore = "long: routes"]
+#[ignore = "long: limits"]
 fn store_with_the_most_keys_accepts_only_locks_as_new_keys() {
     let mut store = Store::new();
     store.fill("", KEYS_MAX);
@@ -228,7 +228,7 @@ fn store_with_the_most_keys_accepts_only_locks_as_new_keys() {
 }
 
 #[test]
-#[ignore = "long: routes"]
+#[ignore = "long: limits"]
 fn no_lock_is_acquired_while_too_many_keys_are_delayed() {
     let mut store = Store::new();
     for _ in 0..DELAYS_MAX.div_ceil(KEYS_PER_LEASE_MAX) {
@@ -244,7 +244,7 @@ fn no_lock_is_acquired_while_too_many_keys_are_delayed() {
 }
 
 #[test]
-#[ignore = "long: routes"]
+#[ignore = "long: limits"]
 fn held_and_delayed_keys_of_one_prefix_leave_locks_to_others() {
     let mut store = Store::new();
     for round in 0..LOCKS_PER_GROUP_MAX.div_ceil(KEYS_PER_LEASE_MAX) {

@@ -166,7 +166,7 @@ fn token_at_its_limit_of_leases_still_reports_checks_and_repeats_registrations()
 }
 
 #[test]
-#[ignore = "long: routes"]
+#[ignore = "long: limits"]
 fn lock_delays_refuse_only_the_token_that_caused_them() {
     let mut node = teams();
     let spare = granted(&mut node, A, &grant_strict(1, 0));

@@ -116,7 +116,7 @@ fn deleted_keys_without_history_leave_a_limited_trace_that_affects_no_other_pref
 }
 
 #[test]
-#[ignore = "long: routes"]
+#[ignore = "long: limits"]
 fn deletions_of_invented_prefixes_and_of_locks_end_no_other_undo() {
     for (start, flags) in [("a", 0), ("b/locks/", LOCK_FLAGS)] {
         let mut store = Store::at_level(old_rules::UNDO);
@@ -132,7 +132,7 @@ fn deletions_of_invented_prefixes_and_of_locks_end_no_other_undo() {
 }
 
 #[test]
-#[ignore = "long: routes"]
+#[ignore = "long: limits"]
 fn prefix_that_has_lost_deletions_is_not_rolled_back() {
     let mut store = Store::at_level(old_rules::UNDO);
     let first = churn(&mut store, "a/", DELETIONS_MAX + 1_000, 0);
@@ -271,7 +271,7 @@ fn flood_over_many_prefixes_evicts_only_the_history_of_its_team() {
 }
 
 #[test]
-#[ignore = "long: routes"]
+#[ignore = "long: limits"]
 fn flood_over_many_prefixes_forgets_only_the_deletions_of_its_team() {
     let mut store = Store::at_level(old_rules::UNDO);
     store.apply(&set_key_rules("a", &["key-write default/a*"]));
@@ -338,7 +338,7 @@ fn history_is_grouped_as_in_a_snapshot_after_each_change_of_the_teams() {
 }
 
 #[test]
-#[ignore = "long: routes"]
+#[ignore = "long: limits"]
 fn flood_below_a_shared_top_level_prefix_forgets_only_the_deletions_of_its_team() {
     let mut store = Store::at_level(old_rules::UNDO);
     let good = churn(&mut store, "config/b/", 1_000, 0);
@@ -387,7 +387,7 @@ fn flood_across_namespaces_evicts_only_the_history_of_its_team() {
 }
 
 #[test]
-#[ignore = "long: routes"]
+#[ignore = "long: limits"]
 fn flood_with_a_wildcard_namespace_forgets_only_the_deletions_of_its_team() {
     let mut store = Store::at_level(old_rules::UNDO);
     let good = churn(&mut store, "config/b/", 1_000, 0);
@@ -415,7 +415,7 @@ fn gap_outlasts_the_wildcard_rule_of_its_key() {
 }
 
 #[test]
-#[ignore = "long: routes"]
+#[ignore = "long: limits"]
 fn overfull_history_keeps_the_versions_of_another_team_from_level_4_on() {
     let long = Value::new(vec![b'x'; VALUE_LEN_MAX]).unwrap();
     for (level, expected) in [(old_rules::KEYS, Err(gone("b/9"))), (old_rules::UNDO, Ok(1))] {

@@ -110,7 +110,6 @@ impl Rig {
             Ok(Applied {
                 revision: Revision::new(10),
                 outcome: Outcome::ChecksReported { count: 1 },
-                apply_time: Duration::ZERO,
             })
         };
         self.script.set_proposal_results((0..count).map(|_| done()));

@@ -155,7 +155,7 @@ fn forgotten_marks_raise_the_index_of_older_scopes() {
 }
 
 #[test]
-#[ignore = "long: routes"]
+#[ignore = "long: limits"]
 fn forgotten_deletions_raise_the_index_of_older_scopes_once() {
     let mut store = Store::new();
     let mut indexes = Vec::new();

@@ -5,7 +5,7 @@
 
 use cargo_metadata::{DependencyKind, MetadataCommand, Package};
 
-use crate::architecture::{
+use quorate_tests::{
     tree,
     tree::{Offences, SourceFile},
 };
@@ -33,6 +33,11 @@ const LAYERS: &[Layer] = &[
     },
     Layer {
         name: "base2histogram",
+        level: 0,
+        may_use: &[],
+    },
+    Layer {
+        name: "test-features",
         level: 0,
         may_use: &[],
     },
@@ -112,9 +117,15 @@ const LAYERS: &[Layer] = &[
         may_use: &["model", "files", "tls", "client", "consul-mapping"],
     },
     Layer {
-        name: "registry",
+        name: "peers",
         level: 3,
+        may_use: &["model", "proto", "state", "watch", "consensus"],
+    },
+    Layer {
+        name: "registry",
+        level: 4,
         may_use: &[
+            "peers",
             "model",
             "net",
             "state",
@@ -128,7 +139,7 @@ const LAYERS: &[Layer] = &[
     },
     Layer {
         name: "gateway",
-        level: 4,
+        level: 5,
         may_use: &["model", "proto", "registry", "state", "trace"],
     },
     Layer {
@@ -138,7 +149,7 @@ const LAYERS: &[Layer] = &[
     },
     Layer {
         name: "frontend",
-        level: 5,
+        level: 6,
         may_use: &[
             "model",
             "net",
@@ -153,27 +164,27 @@ const LAYERS: &[Layer] = &[
     },
     Layer {
         name: "consul",
-        level: 5,
+        level: 6,
         may_use: &["model", "registry", "state", "gateway", "consul-mapping"],
     },
     Layer {
         name: "dns",
-        level: 5,
+        level: 6,
         may_use: &["model", "registry", "gateway", "consul-mapping"],
     },
     Layer {
         name: "eureka",
-        level: 5,
+        level: 6,
         may_use: &["model", "registry", "state", "gateway", "consul-mapping"],
     },
     Layer {
         name: "xds",
-        level: 5,
+        level: 6,
         may_use: &["model", "registry", "gateway", "consul-mapping"],
     },
     Layer {
         name: "server",
-        level: 6,
+        level: 7,
         may_use: &[
             "model",
             "files",
@@ -184,6 +195,7 @@ const LAYERS: &[Layer] = &[
             "tls",
             "trace",
             "consensus",
+            "peers",
             "registry",
             "gateway",
             "frontend",
@@ -195,12 +207,12 @@ const LAYERS: &[Layer] = &[
     },
     Layer {
         name: "bench",
-        level: 5,
+        level: 6,
         may_use: &["model", "proto", "client"],
     },
     Layer {
         name: "cli",
-        level: 7,
+        level: 8,
         may_use: &[
             "model", "files", "tls", "client", "agent", "mirror", "server", "bench", "xds",
         ],
@@ -225,6 +237,7 @@ const GENERATED_TYPES_IN: &[&str] = &[
     "crates/proto/",
     "crates/core/consensus/src/network.rs",
     "crates/core/consensus/src/network/",
+    "crates/core/peers/",
     "crates/client/",
     "crates/programs/bench/",
     "crates/protocols/frontend/",
@@ -267,6 +280,30 @@ fn generated_types_are_used_only_by_network_code() {
         check_generated_types(&file, &mut offences);
     }
     offences.assert_none();
+}
+
+#[test]
+fn published_crates_include_only_their_own_files() {
+    let sources = tree::files("rs");
+    for package in packages()
+        .iter()
+        .filter(|package| package.publish.is_none())
+    {
+        let directory = manifest_path(package).replace("Cargo.toml", "");
+        for file in sources.iter()
+            .filter(|file| file.path.starts_with(&directory))
+        {
+            for (number, line) in file.lines().filter(|(_, line)| line.contains("include_")) {
+                let depth = file.path[directory.len()..].matches('/').count();
+                let ups = line.matches("../").count();
+                assert!(
+                    ups <= depth,
+                    "{}:{number} includes a file outside of its crate",
+                    file.path
+                );
+            }
+        }
+    }
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! The `quorate` commands in a Markdown file.
 
-use crate::architecture::tree::SourceFile;
+use quorate_tests::tree::SourceFile;
 
 /// Where a command appears, which determines how it is tested.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use tokio::{
     net::TcpStream,
 };
 
-use crate::architecture::tree;
+use quorate_tests::tree;
 
 const CONFIGURATION: &str = "docs/configuration.md";
 const COMMAND_LINE: &str = "docs/command-line.md";

@@ -7,7 +7,7 @@ use std::error::Error;
 
 use quorate_client::Client;
 
-use crate::architecture::{
+use quorate_tests::{
     tree,
     tree::{Offences, SourceFile},
 };
@@ -16,7 +16,7 @@ type Outcome = Result<(), Box<dyn Error>>;
 
 #[test]
 fn rust_examples_of_the_manual_are_compiled() {
-    let source = tree::file("tests/it/architecture/manual/rust_examples.rs").text;
+    let source = tree::file("tests/it/manual/rust_examples.rs").text;
     let functions: Vec<&str> = source.split("\n}\n").collect();
     let mut offences = Offences::default();
     let mut count = 0;
@@ -24,7 +24,7 @@ fn rust_examples_of_the_manual_are_compiled() {
         for (line, block) in blocks(&file) {
             count += 1;
             if !functions.iter().any(|function| contains(function, &block)) {
-                let problem = "no function in tests/it/architecture/manual/rust_examples.rs has these lines";
+                let problem = "no function in tests/it/manual/rust_examples.rs has these lines";
                 offences.add(&file.path, line, problem);
             }
         }

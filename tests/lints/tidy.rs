@@ -1,6 +1,6 @@
 //! The form of the sources: module docs, length of files, unfinished work and suppressed lints.
 
-use crate::architecture::{
+use quorate_tests::{
     tree,
     tree::{Offences, SourceFile},
 };

@@ -4,10 +4,10 @@ use std::process::Command;
 
 use quorate_tests::skip;
 
-use crate::architecture::tree;
+use quorate_tests::tree;
 
 #[test]
-#[ignore = "long: foreign"]
+#[ignore = "long: clients"]
 fn workflows_pass_actionlint() {
     let Ok(output) = Command::new("actionlint").current_dir(tree::root()).output() else {
         return skip("actionlint is not installed");

@@ -12,7 +12,7 @@ use std::fs;
 use futures::{StreamExt as _, stream};
 use quorate_tests::{Cluster, Finished, run_with};
 
-use crate::architecture::{tree, tree::Offences};
+use quorate_tests::{tree, tree::Offences};
 use shell::{Command, Kind, commands};
 
 /// The exit code for an invalid command line.

@@ -1,8 +1,11 @@
 //! Every dependency has its version in the root manifest of its workspace, a reason in docs/dependencies.md, and a use.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    process::Command,
+};
 
-use crate::architecture::{
+use quorate_tests::{
     tree,
     tree::{Offences, SourceFile},
 };
@@ -10,6 +13,8 @@ use crate::architecture::{
 const REASONS: &str = "docs/dependencies.md";
 /// The manifests of the other workspaces, which have one package each.
 const SEPARATE: [&str; 2] = ["crates/kubernetes/Cargo.toml", "tests/compare/Cargo.toml"];
+/// This crate only turns on features.
+const TEST_FEATURES: &str = "crates/support/test-features/Cargo.toml";
 const OWN_PREFIX: &str = "quorate-";
 
 /// A `name = …` line in a dependency section of a manifest.
@@ -42,7 +47,8 @@ fn every_dependency_is_used() {
     let mut offences = Offences::default();
     let manifests = member_manifests();
     let sources = tree::files("rs");
-    for manifest in manifests.iter().chain(&SEPARATE.map(tree::file)) {
+    let with_code = manifests.iter().filter(|it| it.path != TEST_FEATURES);
+    for manifest in with_code.chain(&SEPARATE.map(tree::file)) {
         check_uses(manifest, &sources, &mut offences);
     }
     let root = tree::file("Cargo.toml");
@@ -57,6 +63,26 @@ fn every_dependency_is_used() {
         }
     }
     offences.assert_none();
+}
+
+#[test]
+fn run_and_test_build_each_library_with_the_same_features() {
+    let of_tests = packages_with_features(&["--workspace", "--edges=normal,build,dev"]);
+    let of_run = packages_with_features(&["--edges=normal,build"]);
+    let different: Vec<_> = of_run.difference(&of_tests).collect();
+    assert!(different.is_empty(), "tests need more features than {different:?}: add them to {TEST_FEATURES}");
+}
+
+fn packages_with_features(options: &[&str]) -> BTreeSet<String> {
+    let output = Command::new(env!("CARGO"))
+        .args(["tree", "--offline", "--locked", "--prefix=none", "--format={p} {f}"])
+        .args(options)
+        .current_dir(tree::root())
+        .output()
+        .expect("cargo starts");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let text = String::from_utf8_lossy(&output.stdout);
+    text.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
 }
 
 #[test]

@@ -8,7 +8,7 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-use crate::architecture::{
+use quorate_tests::{
     tree,
     tree::{Offences, SourceFile},
 };

@@ -4,7 +4,7 @@ use std::{io::ErrorKind, process::Command};
 
 use quorate_tests::skip;
 
-use crate::architecture::tree;
+use quorate_tests::tree;
 
 #[test]
 fn patch_with_the_planted_bugs_applies_to_the_code() {

@@ -11,16 +11,16 @@ const SKIPPED: &[&str] = &["target", "node_modules"];
 const HIDDEN_BUT_CHECKED: &[&str] = &[".ci", ".config", ".cargo"];
 
 /// A text file of the tree.
-pub(crate) struct SourceFile {
+pub struct SourceFile {
     /// Path from the root of the tree, with `/` between its parts.
-    pub(crate) path: String,
+    pub path: String,
     /// The whole text.
-    pub(crate) text: String,
+    pub text: String,
 }
 
 impl SourceFile {
     /// A file that is not on disk, for the tests of checks.
-    pub(crate) fn planted(path: &str, text: &str) -> Self {
+    pub fn planted(path: &str, text: &str) -> Self {
         Self {
             path: path.to_owned(),
             text: text.to_owned(),
@@ -28,43 +28,44 @@ impl SourceFile {
     }
 
     /// Lines with their numbers, from 1.
-    pub(crate) fn lines(&self) -> impl Iterator<Item = (usize, &str)> {
+    pub fn lines(&self) -> impl Iterator<Item = (usize, &str)> {
         self.text.lines().enumerate().map(|(index, line)| (index + 1, line))
     }
 
     /// The number of the line with the byte at `offset`.
-    pub(crate) fn line_of(&self, offset: usize) -> usize {
+    pub fn line_of(&self, offset: usize) -> usize {
         self.text[..offset].matches('\n').count() + 1
     }
 
     /// Whether the file is generated. Generated code is committed in directories named `gen`, and is not checked.
-    pub(crate) fn is_generated(&self) -> bool {
+    pub fn is_generated(&self) -> bool {
         self.path.split('/').any(|part| part == "gen")
     }
 }
 
 /// The offences that a check has found, one line each: `path:line: problem`.
 #[derive(Default)]
-pub(crate) struct Offences(Vec<String>);
+pub struct Offences(Vec<String>);
 
 impl Offences {
-    pub(crate) fn add(&mut self, path: &str, line: usize, problem: impl Display) {
+    /// Records an offence.
+    pub fn add(&mut self, path: &str, line: usize, problem: impl Display) {
         self.0.push(format!("{path}:{line}: {problem}"));
     }
 
     /// Panics with all offences, if there are any.
-    pub(crate) fn assert_none(self) {
+    pub fn assert_none(self) {
         assert!(self.0.is_empty(), "{} offence(s)\n{}", self.0.len(), self.0.join("\n"));
     }
 
     /// All offences, for the tests of checks.
-    pub(crate) fn found(self) -> Vec<String> {
+    pub fn found(self) -> Vec<String> {
         self.0
     }
 }
 
 /// The root of the repository.
-pub(crate) fn root() -> PathBuf {
+pub fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .parent()
         .expect("the test package is a directory of the tree")
@@ -73,14 +74,14 @@ pub(crate) fn root() -> PathBuf {
 
 /// All files with the name `*.extension`, sorted by path. Panics if there are none, because the check would do
 /// nothing.
-pub(crate) fn files(extension: &str) -> Vec<SourceFile> {
+pub fn files(extension: &str) -> Vec<SourceFile> {
     let files = files_if_any(extension);
     assert!(!files.is_empty(), "no .{extension} file under {}", root().display());
     files
 }
 
 /// All files with the name `*.extension`, sorted by path.
-pub(crate) fn files_if_any(extension: &str) -> Vec<SourceFile> {
+pub fn files_if_any(extension: &str) -> Vec<SourceFile> {
     let mut paths = Vec::new();
     collect(&root(), &mut paths);
     paths.retain(|path| path.extension().is_some_and(|found| found == extension));
@@ -89,7 +90,7 @@ pub(crate) fn files_if_any(extension: &str) -> Vec<SourceFile> {
 }
 
 /// One file, by its path from the root.
-pub(crate) fn file(path: &str) -> SourceFile {
+pub fn file(path: &str) -> SourceFile {
     read(&root().join(path))
 }
 

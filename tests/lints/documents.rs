@@ -9,10 +9,9 @@
 //!
 //! The line of an ignored test names its part of `.ci/long`. Each section needs a test that is not ignored.
 
-use crate::architecture::{
-    links, tree,
-    tree::{Offences, SourceFile},
-};
+use quorate_tests::{tree, tree::{Offences, SourceFile}};
+
+use crate::links;
 
 const GUARANTEES: &str = "docs/guarantees.md";
 
@@ -27,14 +26,14 @@ fn every_guarantee_has_a_test_in_the_default_run() {
 fn checks_report_planted_offences() {
     let mut offences = Offences::default();
     let text = "# Guarantees\n## G1 One\nwords\n## G3 Three\nNot yet: all of it.\n\
-                ## G3 Again\n- [`no_such_test`](../tests/it/architecture/documents.rs)\n- [`root`](../tests/it/architecture/tree.rs)\n\
-                - [`checks_report_planted_offences`](../tests/it/architecture/documents.rs)\n\
+                ## G3 Again\n- [`no_such_test`](../tests/lints/documents.rs)\n- [`root`](../tests/src/tree.rs)\n\
+                - [`checks_report_planted_offences`](../tests/lints/documents.rs)\n\
                 - [`isolated_member_reports_no_failures`](../tests/it/leases_checks_guards/probes.rs)\n";
     check_guarantees(&SourceFile::planted(GUARANTEES, text), &mut offences);
     let expected = [
         "docs/guarantees.md:4: expected the section of G2",
-        "docs/guarantees.md:7: no test function no_such_test in tests/it/architecture/documents.rs",
-        "docs/guarantees.md:8: no test function root in tests/it/architecture/tree.rs",
+        "docs/guarantees.md:7: no test function no_such_test in tests/lints/documents.rs",
+        "docs/guarantees.md:8: no test function root in tests/src/tree.rs",
         "docs/guarantees.md:10: name the part of `.ci/long` if, and only if, the test is ignored",
         "docs/guarantees.md:2: G1 names no test of the default run",
         "docs/guarantees.md:4: G2 names no test of the default run",
