@@ -9,7 +9,7 @@ use quorate_model::{
     old_rules,
 };
 
-use crate::{Command, FanOut, Limit, Rejection, Requirement, teams::Teams};
+use crate::{FanOut, Limit, Rejection, teams::Teams};
 
 /// The roles and tokens, and whether members enforce them.
 ///
@@ -21,8 +21,8 @@ use crate::{Command, FanOut, Limit, Rejection, Requirement, teams::Teams};
 /// 1. The state contains the revision at which callers last lost permissions: access was enforced, a role lost a rule,
 ///    or a token was revoked.
 /// 2. The member encodes the command with this revision of its view, see [`Access::authorization`] and
-///    [`Command::encode_authorized`]. Before callers first lose permissions, there is none, and the command has the
-///    format of earlier feature levels, see [`Command::encode`].
+///    [`Command::encode_authorized`](crate::Command::encode_authorized). Before callers first lose permissions, there is none, and the command has the
+///    format of earlier feature levels, see [`Command::encode`](crate::Command::encode).
 /// 3. When the command is applied, it is rejected with [`Rejection::AccessNarrowed`] if callers have lost permissions
 ///    since that revision. A command of a caller without a revision is rejected while access is enforced, because its
 ///    member did not check any permissions.
@@ -70,28 +70,20 @@ pub enum Sender {
     Administrator,
 }
 
+/// The caller that has requested a change. Both parts are absent if the cluster has made the change itself.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Author {
+    /// Absent without a valid token.
+    pub sender: Option<Sender>,
+    /// The address from which the request came. Absent below feature level 4.
+    pub address: Option<IpAddr>,
+}
+
 /// Whether access is enforced, and the revision at which callers last lost permissions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Enforcement {
     pub(crate) enforced: bool,
     pub(crate) narrowed_at: Revision,
-}
-
-// === impl Authorization ===
-
-impl Authorization {
-    /// The bytes that the address and the fan-out add to an encoded command. Limits do not count them, so that a command
-    /// which fits at one feature level fits at all levels, from any address.
-    pub fn uncounted_len(self) -> usize {
-        let counted = Self {
-            address: None,
-            fan_out_max: None,
-            ..self
-        };
-        let [with, without] =
-            [self, counted].map(|it| Command::PassTime.encode_authorized(it).map_or(0, |it| it.len()));
-        with.saturating_sub(without)
-    }
 }
 
 // === impl Access ===
@@ -116,7 +108,7 @@ impl Access {
     /// Rejects a command if its caller may have lost the permission since it was authorized.
     pub(crate) fn check_authorization(
         &self,
-        command: &Command,
+        is_of_member: impl FnOnce() -> bool,
         authorization: Authorization,
         level: FeatureLevel,
     ) -> Result<(), Rejection> {
@@ -124,7 +116,7 @@ impl Access {
         let is_outdated = rules.is_some_and(|revision| revision < self.enforcement.narrowed_at);
         let is_incomplete = rules.is_none() || (sender.is_none() && level >= old_rules::SENDERS);
         let is_unchecked =
-            is_incomplete && self.is_enforced() && command.properties().requirement != Requirement::Member;
+            is_incomplete && self.is_enforced() && !is_of_member();
         if is_outdated || is_unchecked {
             return Err(Rejection::AccessNarrowed);
         }

@@ -9,6 +9,7 @@ use quorate_model::{
 };
 
 use crate::{Command, Sender, ServiceChange, State};
+pub use crate::{access::Author, event::OverrideChange};
 
 /// Clocks that differ by more than this cannot both be right.
 pub const CLOCK_SKEW_MS_MAX: u64 = 5_000;
@@ -81,23 +82,7 @@ pub struct AppliedEntry {
     pub members: Option<Box<MembersChange>>,
 }
 
-/// The caller that has requested a change. Both parts are absent if the cluster has made the change itself.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Author {
-    /// Absent without a valid token.
-    pub sender: Option<Sender>,
-    /// The address from which the request came. Absent below feature level 4.
-    pub address: Option<IpAddr>,
-}
 
-/// A change of an override. At least one side is present.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct OverrideChange {
-    /// The old value.
-    pub before: Option<Arc<Override>>,
-    /// The new value.
-    pub after: Option<Arc<Override>>,
-}
 
 /// A change of a key, without its value.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -26,7 +26,7 @@ mod pass_time;
 mod quota_rules;
 pub(crate) mod raise_feature_level;
 mod raise_guard;
-pub(crate) mod record_use;
+mod record_use;
 mod register;
 mod report_check;
 mod report_checks;
@@ -50,10 +50,9 @@ use quorate_model::{
 
 use crate::{Command, Event, Mutation, MutationOutcome, Outcome, Rejection, Sender, State};
 
-pub use end_leases::{EndLeases, LeasesEnded};
 use grant_lease::Guarding;
 pub(crate) use keys::{
-    EXAMINED_MAX as EXAMINED_KEYS_MAX, LeaseEnd, end_failed_sessions, end_lease as end_strict_lease,
+    LeaseEnd, end_failed_sessions, end_lease as end_strict_lease,
 };
 
 /// Outcome of a command, with all its changes of the catalog, the overrides and the guards.

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_model::{
     AnyOverrideTarget, CheckName, CheckOutput, ClusterId, Epoch, ExpiresAfter, FeatureLevel, Generation, GuardScope,
     GuardTime, Incarnation, InstanceKey, InvalidValue, JoinNonce, Leadership, LeaseId, LeaseTtl, MemberId,
-    MinAvailable, OverrideSpec, Owner, RemoveAfter, RequestKey, Revision, Role, RoleName, ServiceKey, SettingsPatch,
+    MinAvailable, OverrideSpec, Owner, RecordedMirror, RemoveAfter, RequestKey, Revision, Role, RoleName, ServiceKey, SettingsPatch,
     Token, TokenId, Verdict,
     envelope::{self, DecodeError, EncodeError, Kind},
     keys::{KeyPattern, LockDelay, StoreSize},
@@ -14,11 +14,6 @@ use quorate_model::{
 
 use crate::{
     AtomicBatch, Authorization, ConsulCommand, CopyWrite, FanOut, KeyWrite, LeaseGrant, Mutation, QuotaLimits, Verbs,
-    applied_entry::Author,
-    format::{
-        AuthorV1, CommandV1, SCHEMA, SCHEMA_AUTHORIZED, SCHEMA_WITH_AUTHOR, SCHEMA_WITH_FAN_OUT, SCHEMA_WITH_SENDER,
-        SenderV1,
-    },
 };
 
 pub use properties::{CommandProperties, Requirement};
@@ -226,9 +221,9 @@ pub enum Command {
     /// Creates, replaces and removes copies of an origin. The outcome has an item for each change.
     WriteCopies(Box<CopyWrite>),
     /// Records a kind of client that writes have to wait for, or a late commit.
-    RecordUse(crate::RecordedUse),
+    RecordUse(RecordedUse),
     /// Ends as many leases of a token as fit into one entry.
-    EndLeases(crate::EndLeases),
+    EndLeases(EndLeases),
     /// Like `LapseLeases`, for leases that were not renewed since a restore. No guard counts or keeps their instances,
     /// which may have ended long before it.
     LapseRestoredLeases {
@@ -252,6 +247,32 @@ pub struct CheckReport {
     pub verdict: Verdict,
     /// Output of the check.
     pub output: CheckOutput,
+}
+
+/// Selects leases of a token. The timers of checks and the leases of copies are never among them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct EndLeases {
+    /// The token, which may have been revoked.
+    pub token: TokenId,
+    /// Whether the leases of registrations end too, and not only sessions and other strict leases.
+    pub all: bool,
+    /// The last lease that an earlier step has examined.
+    pub after: Option<LeaseId>,
+}
+
+/// A fact that members have observed outside the replicated state.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RecordedUse {
+    /// The cluster has had a client with this [bound](quorate_model::client_bounds), in seconds.
+    ClientBound(u32),
+    /// The cluster has had an xDS client. Only version 0.4.0 proposes it.
+    Xds,
+    /// Whether the cluster has this mirror. Only version 0.4.0 proposes it.
+    Mirror(RecordedMirror, bool),
+    /// Entries since this wall-clock time were committed late. It changes no state, and becomes an event.
+    LateCommit(u64),
+    /// A client has stored a snapshot at this wall-clock time.
+    Backup(u64),
 }
 
 /// Why a command cannot be decoded.
@@ -282,108 +303,10 @@ impl Command {
         Some(verbs)
     }
 
-    /// Encodes the command for a log entry.
-    pub fn encode(&self) -> Result<Bytes, EncodeError> {
-        self.encode_authorized(Authorization::default())
-    }
 
-    /// Encodes the command of a caller, in the oldest schema that can contain its authorization.
-    pub fn encode_authorized(&self, authorization: Authorization) -> Result<Bytes, EncodeError> {
-        let command = CommandV1::from(self);
-        let Authorization {
-            rules,
-            sender,
-            address,
-            fan_out_max,
-        } = authorization;
-        let author = AuthorV1::from(Author { sender, address });
-        let sealed = match (rules.map(Revision::get), sender, fan_out_max) {
-            (rules, _, Some(FanOut(max))) => {
-                envelope::seal(Kind::Command, SCHEMA_WITH_FAN_OUT, &(rules, author, max, command))
-            }
-            (rules, _, None) if address.is_some() => {
-                envelope::seal(Kind::Command, SCHEMA_WITH_AUTHOR, &(rules, author, command))
-            }
-            (None, None, None) => envelope::seal(Kind::Command, SCHEMA, &command),
-            (Some(rules), None, None) => envelope::seal(Kind::Command, SCHEMA_AUTHORIZED, &(rules, command)),
-            (rules, Some(sender), None) => envelope::seal(
-                Kind::Command,
-                SCHEMA_WITH_SENDER,
-                &(rules, SenderV1::from(sender), command),
-            ),
-        };
-        sealed.map(Bytes::from)
-    }
 
-    /// Decodes the bytes of a log entry.
-    pub fn decode(bytes: &[u8]) -> Result<Self, CommandError> {
-        Self::decode_authorized(bytes).map(|(command, _)| command)
-    }
 
-    /// Decodes the bytes of a log entry, with the authorization of its command.
-    pub fn decode_authorized(bytes: &[u8]) -> Result<(Self, Authorization), CommandError> {
-        let (command, authorization) = Self::decode_stored(bytes)?;
-        Ok((Self::try_from(command)?.ensure_supported()?, authorization))
-    }
 
-    /// Whether [`Command::decode`] returns anything but [`CommandError::Unreadable`].
-    pub fn is_readable(bytes: &[u8]) -> bool {
-        let checked = Self::decode_stored(bytes).and_then(|(command, _)| {
-            // The values of items can only be invalid, which is an outcome.
-            if matches!(command, CommandV1::Batch { .. }) {
-                return Ok(());
-            }
-            Self::try_from(command)?.ensure_supported().map(drop)
-        });
-        !matches!(checked, Err(CommandError::Unreadable(_)))
-    }
 
-    fn decode_stored(bytes: &[u8]) -> Result<(CommandV1, Authorization), CommandError> {
-        let envelope = envelope::open(Kind::Command, bytes)?;
-        let mut fan_out_max = None;
-        let (rules, sender, address, command) = match envelope.schema() {
-            SCHEMA => (None, None, None, envelope.decode::<CommandV1>()?),
-            SCHEMA_AUTHORIZED => {
-                let (rules, command) = envelope.decode::<(u64, CommandV1)>()?;
-                (Some(rules), None, None, command)
-            }
-            SCHEMA_WITH_SENDER => {
-                let (rules, sender, command) = envelope.decode::<(Option<u64>, SenderV1, CommandV1)>()?;
-                (rules, Some(sender.try_into()?), None, command)
-            }
-            SCHEMA_WITH_AUTHOR => {
-                let (rules, author, command) = envelope.decode::<(Option<u64>, AuthorV1, CommandV1)>()?;
-                let Author { sender, address } = Author::try_from(author)?;
-                (rules, sender, address, command)
-            }
-            SCHEMA_WITH_FAN_OUT => {
-                let (rules, author, max, command) = envelope.decode::<(Option<u64>, AuthorV1, u32, CommandV1)>()?;
-                let Author { sender, address } = Author::try_from(author)?;
-                fan_out_max = Some(FanOut(max));
-                (rules, sender, address, command)
-            }
-            _ => return Err(envelope.unknown_schema().into()),
-        };
-        let rules = rules.map(Revision::new);
-        Ok((
-            command,
-            Authorization {
-                rules,
-                sender,
-                address,
-                fan_out_max,
-            },
-        ))
-    }
 
-    /// Rejects a command that sets a feature level which this version does not support. Applying it would make this
-    /// member differ from the others.
-    fn ensure_supported(self) -> Result<Self, CommandError> {
-        if let Self::Bootstrap { level, .. } | Self::RaiseFeatureLevel { level, .. } = &self
-            && !level.is_supported()
-        {
-            return Err(DecodeError::FeatureLevel(*level).into());
-        }
-        Ok(self)
-    }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_model::{AnyOverrideTarget, GuardScope, Instance, InstanceKey, Override, ServiceKey, keys::KeyVersion};
 
-use crate::{Guard, applied_entry::OverrideChange};
+use crate::Guard;
 
 /// A change of one instance, override, guard or key. All events of a log entry share its revision.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,6 +57,15 @@ pub(crate) fn changed_services(events: &[Event]) -> impl Iterator<Item = Service
             (last.replace(key)).is_some_and(|it| it.service == key.service && it.namespace == key.namespace);
         (!is_repeated).then(|| key.service_key())
     })
+}
+
+/// A change of an override. At least one side is present.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OverrideChange {
+    /// The old value.
+    pub before: Option<Arc<Override>>,
+    /// The new value.
+    pub after: Option<Arc<Override>>,
 }
 
 // === impl Event ===

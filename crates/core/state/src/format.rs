@@ -5,6 +5,7 @@
 //! New variants are only added at the end of an enum. Tests compare the bytes with golden files. All fields are
 //! primitive or types of this module.
 
+mod encoding;
 mod access;
 mod atomic;
 mod author;
@@ -43,14 +44,6 @@ pub(crate) use outcome::OutcomeV1;
 /// Schema number of all formats in this module.
 pub(crate) const SCHEMA: u8 = 1;
 
-/// Schema number of a command that follows the revision with which it was authorized, see [`crate::Access`].
-pub(crate) const SCHEMA_AUTHORIZED: u8 = 2;
 
-/// Schema number of a command that follows this revision, if there is one, and its sender.
-pub(crate) const SCHEMA_WITH_SENDER: u8 = 3;
 
-/// Schema number of a command that follows this revision, if there is one, and an author with an address.
-pub(crate) const SCHEMA_WITH_AUTHOR: u8 = 4;
 
-/// Schema number of a command that follows this revision, if there is one, its author, and its largest fan-out.
-pub(crate) const SCHEMA_WITH_FAN_OUT: u8 = 5;

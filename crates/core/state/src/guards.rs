@@ -9,7 +9,6 @@
 //! If a zone, a namespace or the cluster has leases of a [`Team`], its automatic guard is *confined* to [`Fault`]s.
 //! Otherwise one team could keep the dead instances of all others in responses.
 
-mod counts;
 mod faults;
 mod tally;
 
@@ -23,7 +22,6 @@ use quorate_model::{
 
 use crate::leases::{Team, TeamToken};
 
-pub use counts::GuardCounts;
 use faults::{Cohort, Confinement};
 pub(crate) use faults::{Fault, FaultKind};
 pub(crate) use tally::{Tally, UsableInstances};
@@ -197,7 +195,7 @@ impl GuardState {
         }
     }
 
-    fn raised(&self) -> Option<&Guard> {
+    pub(crate) fn raised(&self) -> Option<&Guard> {
         match self {
             Self::Raised(guard) => Some(guard),
             Self::Dropped { .. } => None,
@@ -208,6 +206,10 @@ impl GuardState {
 // === impl Guards ===
 
 impl Guards {
+    pub(crate) fn states(&self) -> &OrdMap<GuardScope, GuardState> {
+        &self.states
+    }
+
     pub(crate) fn state(&self, scope: &GuardScope) -> Option<&GuardState> {
         self.states.get(scope)
     }

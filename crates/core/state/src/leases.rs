@@ -11,7 +11,6 @@ mod record;
 mod sessions;
 mod strict;
 mod team;
-mod tokens;
 
 use std::{ops::Bound, sync::Arc};
 

@@ -23,6 +23,9 @@
 //! - Only a write of its origin, or the expiry of its lease, changes a copy. Copies never count towards guards.
 //! - Everything that depends on time uses the log time, which never decreases.
 
+mod created;
+mod query_write;
+mod guard_counts;
 mod access;
 mod apply;
 mod atomic;
@@ -63,12 +66,11 @@ pub mod causes;
 pub mod snapshot;
 
 pub use access::{Access, Authorization, Sender};
-pub use apply::{EndLeases, LeasesEnded, record_use::RecordedUse};
 pub use atomic::{AtomicBatch, Condition, InstanceSet, LeaseGrant, Operation};
 pub use catalog::Service;
 pub use changes::KeyChanges;
 pub use check_deadlines::{is_timer, lease_revision};
-pub use command::{CheckReport, Command, CommandError, CommandProperties, Requirement};
+pub use command::{CheckReport, Command, CommandError, CommandProperties, EndLeases, RecordedUse, Requirement};
 pub use consul::{
     ConsulCommand, ConsulEntry, ConsulSession, Content, Dependency, KeyVerb, SessionCounts, SessionGrant, Verb,
     VerbFailure, VerbOutcome, Verbs,
@@ -77,22 +79,24 @@ pub use effective_states::EffectiveStates;
 pub use event::Event;
 pub use format::AuthorV1;
 pub use governance::{Exemption, Shortfall};
-pub use guards::{Guard, GuardCounts, RaisedGuard};
+pub use guard_counts::GuardCounts;
+pub use guards::{Guard, RaisedGuard};
 pub use keys::{KeyCounts, KeyRejection, KeyStore, KeyWrite, PastVersion, RollbackPreview, TransactionOutcome};
 pub use leases::{Grantor, LapseState, LeaseRecord, StrictLease};
 pub use mutation::Mutation;
 pub use origins::{CopyWrite, CopyWriter, OriginCopies};
-pub use outcome::{Effect, ItemOutcome, MutationOutcome, Outcome, RegistrationChange};
-pub use position::EntryPosition;
+pub use outcome::{Effect, ItemOutcome, LeasesEnded, MutationOutcome, Outcome, RegistrationChange};
+pub use position::{Cluster, EntryPosition};
 pub use probers::Probers;
 pub use quorate_model::{InstancePatch, StateHash, Takeover};
 pub use quotas::{
     PatternIndex, QUOTAS_MAX, Quota, QuotaLimits, QuotaOutcome, QuotaRejection, Resource, Usage, part_matches,
 };
-pub use rejection::{Limit, Rejection};
+pub use rejection::{FanOut, Limit, Rejection};
 pub use service_changes::ServiceChange;
 pub use spelling::matching as in_any_case;
-pub use state::{Cluster, FanOut, NamedUsage, Queries, QueryWrite, State};
+pub use state::{NamedUsage, Queries, State};
+pub use query_write::QueryWrite;
 #[doc(hidden)]
 pub use teams::Teams;
 pub use token_shares::{Counted, TokenUsage};

@@ -5,7 +5,7 @@ use quorate_model::{
     InstanceSpec, LeaseId, Lifetime, Permission, ServiceAction, Takeover, Verdict, old_rules,
 };
 
-use crate::{Exemption, format};
+use crate::Exemption;
 
 /// A change of one instance.
 ///
@@ -150,14 +150,5 @@ impl Mutation {
         }
     }
 
-    /// Maximum size as an item of a batch, in bytes.
-    pub fn encoded_len(&self) -> usize {
-        format::item_len(self)
-    }
 
-    /// Hash that distinguishes a retry from another write with the same key. Ignores the timestamp, which is for
-    /// display only.
-    pub(crate) fn digest(&self) -> u64 {
-        format::mutation_digest(self)
-    }
 }

@@ -9,7 +9,6 @@ use quorate_model::{
 
 use crate::{
     QuotaOutcome, Rejection, TransactionOutcome, VerbOutcome,
-    format::{OutcomeV1, SCHEMA},
 };
 
 /// Result of a command.
@@ -142,7 +141,7 @@ pub enum Outcome {
     /// A quota is set or cleared.
     QuotaSet(QuotaOutcome),
     /// Leases of a token were ended.
-    LeasesEnded(crate::LeasesEnded),
+    LeasesEnded(LeasesEnded),
 }
 
 /// Result of one item of a batch.
@@ -222,32 +221,14 @@ pub enum Effect {
     Unchanged,
 }
 
-// === impl Outcome ===
 
-impl Outcome {
-    /// Encodes the outcome for the member that forwarded the command.
-    pub fn encode(&self) -> Result<Bytes, EncodeError> {
-        envelope::seal(Kind::Outcome, SCHEMA, &OutcomeV1::from(self)).map(Bytes::from)
-    }
-
-    /// Decodes the outcome that the leader returned.
-    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let envelope = envelope::open(Kind::Outcome, bytes)?;
-        match envelope.schema() {
-            SCHEMA => envelope
-                .decode::<OutcomeV1>()?
-                .try_into()
-                .map_err(|error: InvalidValue| {
-                    let problem = error.to_string();
-                    DecodeError::Payload {
-                        kind: Kind::Outcome,
-                        schema: SCHEMA,
-                        problem,
-                    }
-                }),
-            _ => Err(envelope.unknown_schema()),
-        }
-    }
+/// The result of a step.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LeasesEnded {
+    /// The number of leases that it has ended.
+    pub count: u64,
+    /// The last lease that it has examined, if more follow.
+    pub next: Option<LeaseId>,
 }
 
 impl From<ItemOutcome> for Outcome {

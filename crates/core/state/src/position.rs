@@ -1,5 +1,6 @@
-//! Metadata of a log entry.
+//! The identity of a cluster, and the position of an entry in its log.
 
+use quorate_model::{ClusterId, Epoch, Revision};
 use quorate_model::{Leadership, LogIndex, LogTime};
 
 /// Position of a log entry, with the leadership and the timestamp under which it was proposed.
@@ -12,3 +13,14 @@ pub struct EntryPosition {
     /// The leadership in which it was proposed.
     pub leadership: Leadership,
 }
+/// The identity of a cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct Cluster {
+    /// Its permanent id.
+    pub id: ClusterId,
+    /// Its current epoch.
+    pub epoch: Epoch,
+    /// Offset between log indexes and revisions.
+    pub base: Revision,
+}
+

@@ -2,7 +2,11 @@
 
 use quorate_model::{ClusterId, Generation, InvalidValue, LeaseId, Owner, RoleName, Sequence, keys, limits};
 
-use crate::{Counted, FanOut, KeyRejection, QuotaRejection, Shortfall, apply::EXAMINED_KEYS_MAX, consul};
+use crate::{Counted, KeyRejection, QuotaRejection, Shortfall, consul};
+
+/// The keys that a step of an operation on a prefix may examine. A value counts once more for each
+/// `COMPARED_LEN_PER_KEY` bytes.
+pub(crate) const EXAMINED_KEYS_MAX: usize = 200_000;
 
 /// Why a command has no effect.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -221,6 +225,11 @@ pub enum Limit {
     /// Bytes of the history during a rollback in steps.
     ExtendedHistory,
 }
+
+/// The instances that a command may examine or change through a node, a failover, a minimum or another scale of weights.
+/// The unit is one examined instance.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct FanOut(pub u32);
 
 // === impl Rejection ===
 

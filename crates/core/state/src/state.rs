@@ -1,5 +1,8 @@
 //! The replicated state, and how log entries change it.
 
+mod key_history;
+mod lease_tokens;
+mod token_shares;
 mod claims;
 mod cost;
 mod creators;
@@ -28,11 +31,12 @@ use quorate_model::{
 };
 
 use crate::{
-    Access, Command, CommandError, EntryPosition, Event, KeyStore, Outcome, Rejection, Sender,
+    Access, Cluster, Command, CommandError, EntryPosition, Event, KeyStore, Outcome, Rejection, Requirement, Sender,
     applied_entry::{Author, KeyChange},
     apply,
     catalog::Catalog,
     check_deadlines::CheckDeadlines,
+    created::Created,
     failed_probes::FailedProbes,
     guards::{AgingCursor, Guards},
     leases::{LeaseLimits, Leases},
@@ -46,11 +50,9 @@ use crate::{
     traffic::TrafficIndex,
 };
 
-pub use fan_out::FanOut;
-pub use queries::{Queries, QueryWrite};
+pub use queries::Queries;
 pub use quotas::NamedUsage;
 
-pub(crate) use creators::Created;
 use creators::Creators;
 
 /// The wall-clock times in microseconds that a restore accepts as its revision: the years 2005 to 2112. As many revisions
@@ -64,16 +66,6 @@ const RESTORE_GAP: u64 = 1 << 32;
 /// A command with its author, or the reason why it is not applied.
 type Decoded = Result<(Command, Author), Rejection>;
 
-/// The identity of a cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Cluster {
-    /// Its permanent id.
-    pub id: ClusterId,
-    /// Its current epoch.
-    pub epoch: Epoch,
-    /// Offset between log indexes and revisions.
-    pub base: Revision,
-}
 
 /// The whole replicated state.
 ///
@@ -233,9 +225,10 @@ impl State {
     pub(crate) fn decode(&mut self, bytes: &[u8]) -> Result<Decoded, DecodeError> {
         match Command::decode_authorized(bytes) {
             Ok((command, authorization)) => {
+                let is_of_member = || command.properties().requirement == Requirement::Member;
                 let checked = self
                     .access
-                    .check_authorization(&command, authorization, self.feature_level)
+                    .check_authorization(is_of_member, authorization, self.feature_level)
                     .and_then(|()| (authorization.fan_out_max).map_or(Ok(()), |max| self.check_fan_out(&command, max)));
                 let (sender, address) = (authorization.sender, authorization.address);
                 Ok(checked.map(|()| (command, Author { sender, address })))

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use quorate_model::keys::KeyVersion;
 use bytes::Bytes;
 use quorate_model::{Epoch, GuardChange, GuardNotice, InstanceChange, InstanceKey, ResolvedInstance, Revision};
 
@@ -237,3 +238,8 @@ impl Item {
         encoded.get(format, counters, || encode(self))
     }
 }
+/// The approximate memory of changes in bytes.
+pub(crate) fn key_changes_len(changes: &[KeyVersion]) -> usize {
+    changes.iter().map(KeyVersion::size).sum()
+}
+

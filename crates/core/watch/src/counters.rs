@@ -4,7 +4,6 @@ use std::sync::atomic::AtomicUsize;
 
 use quorate_model::{Counter, Revision};
 
-use crate::ProxyCounts;
 
 /// The state of the hub, for operators.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -35,6 +34,15 @@ pub struct HubStatus {
     pub waiting_bytes: usize,
     /// The streams of xDS clients, which also count as sessions.
     pub proxies: ProxyCounts,
+}
+
+/// The numbers of all xDS streams of a member.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ProxyCounts {
+    /// Open streams.
+    pub streams: usize,
+    /// Those whose client lacks a resource because it has rejected the response.
+    pub rejecting: usize,
 }
 
 /// The counters of a hub.

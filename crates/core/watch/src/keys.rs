@@ -21,6 +21,7 @@ use quorate_model::{
     keys::{KeyPattern, KeyScope, KeyVersion},
 };
 
+use crate::batch::key_changes_len;
 use crate::{
     AckStatus, Limits,
     disconnected::{DisconnectedSession, DisconnectedSessions},
@@ -77,10 +78,6 @@ struct History {
     len_max: usize,
 }
 
-/// The approximate memory of changes in bytes.
-pub(crate) fn len_of(changes: &[KeyVersion]) -> usize {
-    changes.iter().map(KeyVersion::size).sum()
-}
 
 impl KeyWatches {
     pub(crate) fn new(limits: Limits) -> Self {
@@ -110,14 +107,14 @@ impl KeyWatches {
         let woken = affected.len() + self.waiters.wake_for_keys(revision, &changes);
         let history = &mut self.history;
         (history.epoch, history.processed) = (epoch, revision);
-        history.len += len_of(&changes);
+        history.len += key_changes_len(&changes);
         history.batches.push_back((revision, changes));
         while history.len > history.len_max
             && history.batches.len() > 1
             && let Some((oldest, changes)) = history.batches.pop_front()
         {
             history.floor = oldest;
-            history.len -= len_of(&changes);
+            history.len -= key_changes_len(&changes);
         }
         for number in &affected {
             if let Some(watcher) = self.watchers.get_mut(number) {

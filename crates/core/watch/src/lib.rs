@@ -16,6 +16,8 @@
 //! - A change is encoded at most once in each format, and evaluated at most once by each distinct filter.
 //! - Nothing waits for a watcher.
 
+mod snapshot_request;
+mod watch_session;
 mod backlog;
 mod batch;
 mod counters;
@@ -41,7 +43,7 @@ mod unlisted;
 mod written;
 
 pub use batch::{Batch, Format, Item, MessageChunks};
-pub use counters::HubStatus;
+pub use counters::{HubStatus, ProxyCounts};
 pub use delivery::Delivery;
 pub use disconnected::{AckStatus, LaggingSession};
 pub use feed::AppliedChange;
@@ -49,7 +51,9 @@ pub use follower::{CatalogChange, ChangeBatch, Follower};
 pub use hub::{Hub, SubscribeError};
 pub use keys::{Awaited, KeyPart, KeySession, KeyTarget, KeyUpdate, Waiter};
 pub use limits::Limits;
-pub use proxies::{ProxyAccess, ProxyClient, ProxyCounts, ProxySession, ProxyStatus, lower_case};
-pub use session::{AckBeyondSent, SessionUpdate, WatchSession, Watcher};
-pub use state_snapshot::{SnapshotPart, SnapshotRequest, StateSnapshot};
+pub use proxies::{ProxyAccess, ProxyClient, ProxySession, ProxyStatus, lower_case};
+pub use session::{AckBeyondSent, Watcher};
+pub use watch_session::{SessionUpdate, WatchSession};
+pub use snapshot_request::SnapshotRequest;
+pub use state_snapshot::{SnapshotPart, StateSnapshot};
 pub use written::WrittenScope;

@@ -24,7 +24,7 @@ use tokio::sync::Notify;
 use crate::{AckStatus, LaggingSession, Limits, Watcher, disconnected::DisconnectedSessions, ring::EntryChanges};
 
 pub use session::{ProxyAccess, ProxyClient, ProxySession};
-pub use status::{ProxyCounts, ProxyStatus};
+pub use status::ProxyStatus;
 
 /// The time between an acknowledgement and its effect: gRPC and the workers of Envoy apply a response afterwards.
 const APPLY_TIME: Duration = Duration::from_millis(250);

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock, atomic::Ordering};
 use bytes::Bytes;
 use quorate_model::{Epoch, ResolvedInstance, Revision, VisibleTarget};
 
-use crate::{counters::Counters, topic::Topic};
+use crate::counters::Counters;
 
 /// The encoded parts of a snapshot that are cached for all watchers that receive it at the same time: some MiB, which
 /// is enough for the largest service. Parts beyond are encoded for each watcher.
@@ -42,14 +42,6 @@ pub struct SnapshotPart {
     pub instances: usize,
 }
 
-/// The permission to send the whole state to a subscription.
-#[derive(Debug)]
-pub struct SnapshotRequest {
-    pub(crate) topic: Arc<Topic>,
-    /// The snapshot must not be older than this: the watcher already has this revision.
-    pub(crate) at_least: Revision,
-    pub(crate) counters: Arc<Counters>,
-}
 
 // === impl StateSnapshot ===
 
@@ -88,7 +80,7 @@ impl StateSnapshot {
     }
 
     /// Counts the snapshot among those that are being sent.
-    fn counted(mut self, counters: &Arc<Counters>) -> Self {
+    pub(crate) fn counted(mut self, counters: &Arc<Counters>) -> Self {
         let len = self.list_len();
         let others = counters.waiting_bytes.fetch_add(len, Ordering::Relaxed);
         self.has_capacity = has_capacity_beside(len, others);
@@ -118,36 +110,6 @@ impl Drop for StateSnapshot {
         if let Some(counters) = &self.counters {
             counters.waiting_bytes.fetch_sub(self.size(), Ordering::Relaxed);
         }
-    }
-}
-
-// === impl SnapshotRequest ===
-
-impl SnapshotRequest {
-    /// The scope and the filter of the snapshot.
-    pub fn watched(&self) -> &VisibleTarget {
-        &self.topic.watched
-    }
-
-    /// Returns the snapshot that is being sent to another watcher, if it is still current. Otherwise `build` creates
-    /// one from the state that readers see now.
-    pub fn get_or_build(
-        &self,
-        epoch: Epoch,
-        build: impl FnOnce(&VisibleTarget) -> StateSnapshot,
-    ) -> Arc<StateSnapshot> {
-        let mut shared = self.topic.snapshot.lock();
-        let fits = |snapshot: &Arc<StateSnapshot>| {
-            snapshot.epoch == epoch
-                && snapshot.revision >= self.at_least
-                && self.topic.is_current(epoch, snapshot.revision)
-        };
-        if let Some(snapshot) = shared.upgrade().filter(fits) {
-            return snapshot;
-        }
-        let snapshot = Arc::new(build(&self.topic.watched).counted(&self.counters));
-        *shared = Arc::downgrade(&snapshot);
-        snapshot
     }
 }
 

@@ -3,6 +3,7 @@
 //! Each pass compares the services and the results of their checks with the records of earlier writes, and writes the
 //! differences. A failed write changes no record, so the next pass repeats it.
 
+mod refusals;
 mod adoption;
 mod denial;
 mod earlier_owners;
@@ -53,8 +54,6 @@ const PASS_INTERVAL: Duration = Duration::from_secs(1);
 /// The least time between passes. Results that change within it share a request.
 const PASS_PAUSE: Duration = Duration::from_millis(50);
 
-/// The longest time until a refused write is repeated. It doubles from [`PASS_INTERVAL`] on.
-const REFUSAL_DELAY_MAX: Duration = Duration::from_secs(16);
 
 type Catalogs = watch::Receiver<Arc<Catalog>>;
 
@@ -76,30 +75,19 @@ pub(crate) struct Registrar {
     address: Address,
     leases: Arc<Leases>,
     renewals: JoinSet<()>,
-    earlier_owners: Vec<EarlierOwner>,
-    observed: BTreeMap<LeaseId, ObservedLease>,
-    /// The owners of the leases that this process has replaced, the latest first.
-    former_owners: Vec<Owner>,
-    /// The history in which the leases of predecessors were abandoned.
-    cleared_in: Option<History>,
+    owners: Owners,
     monitors: Monitors,
     changed: Arc<Notify>,
     /// The services to register.
     catalog: Arc<Catalog>,
     /// The number of the last lease of each instance. After an expiry, only the same incarnation gets a drain back.
     homes: BTreeMap<InstanceKey, usize>,
-    /// Whether a write was denied since the leases were last confirmed.
-    must_confirm: bool,
-    /// The time from the next report of a denial to the last one.
-    denial_reports: Range<Instant>,
+    denials: Denials,
     /// When the instances whose changed definitions still lack results are examined.
     results_due_at: Option<Instant>,
-    /// When an agent next repeats its grants.
-    confirm_at: Instant,
     records: BTreeMap<InstanceKey, Record>,
-    refusals: BTreeMap<InstanceKey, Refusal>,
-    /// The interval between comparisons of the records with the cluster.
-    verify_interval: Duration,
+    refusals: Refusals,
+    /// When the records are next compared with the cluster: once in each TTL.
     verify_at: Instant,
     /// Whether a wrapper has registered and enabled its instance once.
     has_enabled: bool,
@@ -128,35 +116,9 @@ enum Origin {
     Adopted,
 }
 
-/// A write that the cluster has refused.
-#[derive(Debug)]
-struct Refusal {
-    reason: Option<Reason>,
-    message: String,
-    delay: Duration,
-    at: Instant,
-}
 
-/// Whether an error concerns one instance, and not the connection or the leases.
-fn is_refusal(error: &Error) -> bool {
-    let is_permanent = matches!(
-        error,
-        Error::Refused { .. } | Error::AccessDenied { .. } | Error::InvalidArgument { .. }
-    );
-    // A read-only cluster refuses registrations, and still accepts results and deregistrations.
-    let is_permanent = is_permanent || error.reason() == Some(Reason::ReadOnly);
-    is_permanent && !matches!(error.reason(), Some(Reason::LeaseNotFound | Reason::LeaseLapsed))
-}
 
-/// Whether the cluster refuses only growth, and still accepts results.
-fn is_limit(reason: Option<Reason>) -> bool {
-    matches!(reason, Some(Reason::LimitExceeded | Reason::ReadOnly))
-}
 
-/// The interval between repeated grants. They show whether the token may still use the leases.
-fn confirm_interval(ttl: Duration) -> Duration {
-    ttl * 4
-}
 
 fn start_renewals(client: &Client, leases: &Arc<Leases>) -> JoinSet<()> {
     let mut renewals = JoinSet::new();
@@ -178,8 +140,8 @@ impl Registrar {
     ) -> Self {
         let client = host.client.with_consistency(Consistency::Linearizable);
         let changed = Arc::new(Notify::new());
-        let verify_interval = Duration::from(options.ttl);
-        let earlier_owners = mem::take(&mut seeds.earlier);
+        let ttl = Duration::from(options.ttl);
+        let owners = Owners::new(mem::take(&mut seeds.earlier));
         let leases = Arc::new(Leases::new(client.clone(), options, seeds, Arc::clone(&changed)));
         leases.require(host.detected(&address));
         let renewals = start_renewals(&client, &leases);
@@ -190,22 +152,16 @@ impl Registrar {
             address,
             leases,
             renewals,
-            earlier_owners,
-            observed: BTreeMap::new(),
-            former_owners: Vec::new(),
-            cleared_in: None,
+            owners,
             monitors: Monitors::new(prober, Arc::clone(&changed)),
             changed,
             catalog: Arc::default(),
             homes: BTreeMap::new(),
-            must_confirm: false,
-            denial_reports: Instant::now()..Instant::now(),
+            denials: Denials::new(ttl),
             results_due_at: None,
-            confirm_at: Instant::now() + confirm_interval(verify_interval),
             records: BTreeMap::new(),
-            refusals: BTreeMap::new(),
-            verify_interval,
-            verify_at: Instant::now() + verify_interval,
+            refusals: Refusals::default(),
+            verify_at: Instant::now() + ttl,
             has_enabled: false,
             had_predecessor: None,
         }
@@ -328,16 +284,15 @@ impl Registrar {
     }
 
     async fn pass(&mut self, catalogs: &Catalogs) -> Result<(), Error> {
-        if self.must_confirm {
+        if self.denials.must_confirm {
             self.leases.confirm(self.leases.shared_secret()).await?;
-            self.must_confirm = false;
+            self.denials.must_confirm = false;
         }
         if !self.leases.is_lost() && Instant::now() >= self.verify_at {
             self.verify().await?;
-            self.verify_at = Instant::now() + self.verify_interval;
+            self.verify_at = Instant::now() + self.ttl();
         }
-        if self.role == Role::Agent && !self.leases.is_lost() && Instant::now() >= self.confirm_at {
-            self.confirm_at = Instant::now() + confirm_interval(self.verify_interval);
+        if self.role == Role::Agent && !self.leases.is_lost() && self.denials.take_confirmation(self.ttl()) {
             // A failure must not hold back results.
             _ = Box::pin(self.leases.confirm(self.leases.shared_secret())).await;
         }
@@ -348,12 +303,7 @@ impl Registrar {
             Box::pin(self.abandon_former_leases()).await?;
         }
         // A registration that is refused in each attempt must not delay the results without end.
-        let delayed: BTreeSet<_> = self
-            .refusals
-            .keys()
-            .filter(|key| self.is_delayed(key))
-            .cloned()
-            .collect();
+        let delayed = self.refusals.delayed();
         let registered = self.register().await;
         let withdrawn = Box::pin(self.withdraw_outdated(&delayed)).await;
         let withdrawn = Box::pin(self.withdraw_undecided()).await.and(withdrawn);
@@ -437,7 +387,7 @@ impl Registrar {
         let (mut removals, mut unknown) = (Vec::new(), Vec::new());
         for (key, record) in &self.records {
             match record.registered {
-                _ if self.catalog.services.contains_key(key) || self.is_delayed(key) => {}
+                _ if self.catalog.services.contains_key(key) || self.refusals.is_delayed(key) => {}
                 Some((_, generation)) => removals.push((key.clone(), generation, String::new())),
                 None => unknown.push(key.clone()),
             }
@@ -485,51 +435,29 @@ impl Registrar {
             self.records.remove(key);
         } else if is_refusal(&error) {
             let mut message = error.to_string();
-            if error.reason() == Some(Reason::AlreadyExists) && self.undecided_owners().next().is_some() {
+            if error.reason() == Some(Reason::AlreadyExists) && self.owners.undecided().next().is_some() {
                 message.push_str("; an id of an earlier agent is taken over when that agent misses a renewal");
             }
-            self.refuse(key, error.reason(), message);
+            self.refuse(key, error.reason(), &message);
         } else {
             return Err(error);
         }
         Ok(())
     }
 
-    fn refuse(&mut self, key: &InstanceKey, reason: Option<Reason>, message: String) {
-        // These refusals contain a usage, which changes between attempts.
-        let is_same_limit = |earlier: &Refusal| is_limit(reason) && earlier.reason == reason;
-        let earlier = (self.refusals.get(key)).filter(|earlier| earlier.message == message || is_same_limit(earlier));
-        if earlier.is_none() {
+    fn refuse(&mut self, key: &InstanceKey, reason: Option<Reason>, message: &str) {
+        let is_new = self.refusals.record(key, reason, message, self.ttl());
+        if is_new {
             (self.host.log)(&format!("cannot write {key}, retrying: {message}"));
         }
         let is_held = self.records.get(key).is_some_and(Record::is_held);
-        self.must_confirm |= reason == Some(Reason::PermissionDenied) && (is_held || earlier.is_none());
-        // An id has to be taken over between a missed renewal and the lapse.
-        let delay_max = (self.verify_interval / 6).clamp(PASS_INTERVAL, REFUSAL_DELAY_MAX);
-        let delay = earlier.map_or(PASS_INTERVAL, |earlier| delay_max.min(earlier.delay * 2));
-        let at = Instant::now();
-        self.refusals.insert(
-            key.clone(),
-            Refusal {
-                reason,
-                message,
-                delay,
-                at,
-            },
-        );
+        self.denials.must_confirm |= reason == Some(Reason::PermissionDenied) && (is_held || is_new);
     }
 
-    fn is_delayed(&self, key: &InstanceKey) -> bool {
-        self.refusals.get(key).is_some_and(|it| it.at.elapsed() < it.delay)
+    fn ttl(&self) -> Duration {
+        self.leases.ttl().into()
     }
-}
 
-// === impl Refusal ===
-
-impl Refusal {
-    fn is_denial(&self) -> bool {
-        matches!(self.reason, Some(Reason::PermissionDenied | Reason::Unauthenticated))
-    }
 }
 
 // === impl Record ===

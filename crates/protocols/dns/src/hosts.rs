@@ -25,11 +25,7 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use super::{
-    name::{self, Domain, Subject},
-    reader::{Endpoint, LONG_BUDGET, Reader},
-    server::CONCURRENT_QUERIES,
-};
+use crate::CONCURRENT_QUERIES;
 
 /// The host names of a service that are looked up, so that it causes at most 200 lookups a second.
 pub(crate) const NAMES_OF_SERVICE_MAX: usize = 1_024;
@@ -96,16 +92,6 @@ pub struct Hosts {
     kept_age_max: Duration,
 }
 
-/// The addresses of the host names of a service.
-#[derive(Debug)]
-pub struct ServiceHosts {
-    /// By name, each in ascending order.
-    pub addresses: BTreeMap<Address, Vec<IpAddr>>,
-    /// The start of the latest lookup of a name that has no recent result.
-    pub pending_since: Option<Instant>,
-    /// Whether some names are in our domains, so that the result depends on the caller's permissions.
-    pub uses_catalog: bool,
-}
 
 /// A name in the cache.
 #[derive(Debug)]
@@ -131,7 +117,7 @@ struct Resolved {
     at: Instant,
 }
 
-/// See [`ReadableCatalog::team_of`].
+/// See [`quorate_registry::ReadableCatalog::team_of`].
 type Team = Option<u64>;
 
 /// A name, and the channel for its result.
@@ -160,46 +146,18 @@ impl Hosts {
         (hosts, HostLookups(lookups))
     }
 
-    /// The known addresses of `names`, which are hosts of the selected instances. Starts lookups, and does not wait.
-    pub fn of_service(
-        &self,
-        (registry, catalog): (&CallerRegistry, &ReadableCatalog),
-        datacenter: &str,
-        selection: &Selection,
-        names: &BTreeSet<&Address>,
-    ) -> ServiceHosts {
-        let mut reader = Reader::new(registry, catalog, datacenter, LONG_BUDGET);
-        let mut texts = names.iter().filter_map(|host| host.host());
-        let uses_catalog = texts.any(|text| name::parse(text, datacenter).is_some());
-        if uses_catalog {
-            let service = Subject::Service {
-                selections: vec![selection.clone()],
-                is_above: false,
-                origin: None,
-            };
-            // The reader records the targets of the names in our domains.
-            reader.read(Domain::Quorate, &service);
-        }
-        let endpoints: Vec<_> = names.iter().map(|host| Endpoint::new(host, 0, 0)).collect();
-        let foreign = reader.foreign_names(&endpoints);
-        self.refresh_for(|| catalog.team_of(&selection.key()), &foreign);
-        // Read before the addresses, because a lookup may end in between.
-        let pending_since = foreign
-            .iter()
-            .filter_map(|name| self.names().get(name)?.awaited_since())
-            .max();
-        let keeping = Self {
+
+    /// A clone that returns the last addresses of a name for a while after its lookups have begun to fail.
+    pub(crate) fn keeping_addresses(&self) -> Self {
+        Self {
             kept_age_max: KEPT_AGE_MAX,
             ..self.clone()
-        };
-        let addresses = names
-            .iter()
-            .map(|&host| (host.clone(), reader.addresses(host, &keeping)));
-        ServiceHosts {
-            addresses: addresses.collect(),
-            pending_since,
-            uses_catalog,
         }
+    }
+
+    /// The start of the pending lookup of a name, unless it only refreshes a result that is in use.
+    pub(crate) fn awaited_since(&self, name: &str) -> Option<Instant> {
+        self.names().get(name)?.awaited_since()
     }
 
     /// The addresses of a name from its latest lookup.

@@ -3,6 +3,7 @@
 //! The gateway admits each query. The records of a service are encoded once, and used until it changes. There is no
 //! recursion: other names are refused.
 
+mod service_hosts;
 mod directory;
 mod forwarder;
 mod hosts;
@@ -18,7 +19,8 @@ mod settings;
 mod tcp;
 mod templates;
 
-pub use hosts::{HostLookups, Hosts, ServiceHosts};
+pub use hosts::{HostLookups, Hosts};
+pub use service_hosts::ServiceHosts;
 pub use peers::serve_peers;
 pub use resolver::{QUERY, REVERSE_QUERY};
 pub use server::{Datagram, Dns, Parts, answer_datagrams};
@@ -27,3 +29,7 @@ pub use tcp::serve_tcp;
 
 /// The longest query that is accepted. Queries consist of one name and options.
 pub const QUERY_LEN_MAX: u16 = 4_096;
+
+/// Queries over UDP that are answered at the same time. Each address has a share, and its further queries are dropped:
+/// in the buffer of the socket, they would delay all addresses.
+const CONCURRENT_QUERIES: usize = 2_048;

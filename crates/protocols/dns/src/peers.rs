@@ -12,7 +12,7 @@ use crate::{
     Hosts, QUERY, Settings, TimesToLive,
     message::{Request, Transport},
     resolver::{Resolver, TIMEOUT, failure},
-    server::CONCURRENT_QUERIES,
+    CONCURRENT_QUERIES,
 };
 
 /// Each combination of settings has a resolver with its own caches. Usually, all members have the same settings.

@@ -12,6 +12,7 @@ use quorate_gateway::{ClientConnection, Credentials, Gateway};
 use quorate_registry::CallerLimit;
 use rand::rngs::StdRng;
 
+use crate::CONCURRENT_QUERIES;
 use crate::{
     Hosts, QUERY, REVERSE_QUERY, Settings,
     forwarder::Forwarder,
@@ -20,9 +21,6 @@ use crate::{
     resolver::{Resolver, TIMEOUT, failure},
 };
 
-/// Queries over UDP that are answered at the same time. Each address has a share, and its further queries are dropped:
-/// in the buffer of the socket, they would delay all addresses.
-pub(crate) const CONCURRENT_QUERIES: usize = 2_048;
 
 /// The parts of the front end that come from the node.
 #[derive(Debug)]

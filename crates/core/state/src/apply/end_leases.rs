@@ -3,7 +3,7 @@
 use quorate_model::{LeaseId, TokenId, limits::EVENTS_PER_ENTRY_MAX};
 
 use super::{LeaseEnd, end_strict_lease, guard_rules};
-use crate::{Event, Outcome, State};
+use crate::{EndLeases, Event, LeasesEnded, Outcome, State};
 
 /// The leases that a step examines. Skipping one is only a lookup.
 const EXAMINED_MAX: usize = 16 * EVENTS_PER_ENTRY_MAX;
@@ -11,25 +11,7 @@ const EXAMINED_MAX: usize = 16 * EVENTS_PER_ENTRY_MAX;
 /// Removing so many retained outcomes counts as one event. A step then removes no more than one lease can have.
 const OUTCOMES_PER_EVENT: usize = 32;
 
-/// Selects leases of a token. The timers of checks and the leases of copies are never among them.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct EndLeases {
-    /// The token, which may have been revoked.
-    pub token: TokenId,
-    /// Whether the leases of registrations end too, and not only sessions and other strict leases.
-    pub all: bool,
-    /// The last lease that an earlier step has examined.
-    pub after: Option<LeaseId>,
-}
 
-/// The result of a step.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct LeasesEnded {
-    /// The number of leases that it has ended.
-    pub count: u64,
-    /// The last lease that it has examined, if more follow.
-    pub next: Option<LeaseId>,
-}
 
 /// Each lease ends as by its revocation, so that its keys get the delay of a break.
 pub(super) fn apply(state: &mut State, request: &EndLeases) -> (Outcome, Vec<Event>) {

@@ -10,7 +10,7 @@ use quorate_model::{
 use crate::{
     Counted, Event, Guard, Rejection, State,
     guards::{Fault, FaultKind, GuardState, UsableInstances, scopes_of},
-    state::Created,
+    created::Created,
 };
 
 /// Raises the guard of a scope in which a lease has just lapsed, if the lapses exceed its limits.

@@ -19,7 +19,6 @@ use crate::{
 
 pub(super) use locks::grant;
 pub(crate) use locks::{LeaseEnd, end_lease};
-pub(crate) use operations::EXAMINED_MAX;
 pub(crate) use sessions::end_failed_sessions;
 
 /// With a request key, looks the outcome up before any validation: the state has changed since the first attempt.

@@ -6,7 +6,7 @@ use quorate_model::InvalidValue;
 use serde::{Deserialize, Serialize};
 
 use super::SenderV1;
-use crate::{Sender, applied_entry::Author};
+use crate::{Sender, access::Author};
 
 /// Stored format of an [`Author`], in commands and in the entries of consensus.
 #[derive(Debug, Serialize, Deserialize)]

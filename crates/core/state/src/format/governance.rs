@@ -17,7 +17,7 @@ use super::{
     settings::SettingsPatchV1,
     value::{ServiceKeyV1, Text, text},
 };
-use crate::{Command, Exemption, Shortfall, state::Created};
+use crate::{Command, Exemption, Shortfall, created::Created};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum GovernanceCommandV1 {

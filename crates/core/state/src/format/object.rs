@@ -33,7 +33,7 @@ use crate::{
     leases::{OutcomeKey, RetainedOutcome},
     probers::Probers,
     retained_drains::RetainedDrain,
-    state::Created,
+    created::Created,
 };
 
 /// Initial capacity of the buffer for an encoded object, in bytes. Most objects fit.

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 
 use bytes::Bytes;
 use quorate_model::{
-    Role, RoleName,
+    LogTime, Role, RoleName,
     keys::{KeyAction, KeyPattern},
 };
 
@@ -15,7 +15,6 @@ use super::{
     boundaries::{PathSet, beginning, tag_of, tagged, untagged},
     weights::Weights,
 };
-use crate::State;
 
 /// A comparison of teams examines all their patterns. So it frees this fraction of the limit for the next writes.
 const MARGIN_FRACTION: usize = 1_024;
@@ -71,48 +70,30 @@ impl KeyStore {
             self.regroup(&changed, &before);
         }
     }
-}
 
-// === impl State ===
-
-impl State {
     /// Drops versions and remembered deletions beyond their limits, and merges gaps.
-    pub(crate) fn enforce_history_limits(&mut self) {
-        if self.keys().extension.is_some_and(|it| it.until <= self.log_time()) {
-            self.keys_mut().set_extension(None);
+    pub(crate) fn enforce_history_limits<'a>(
+        &mut self,
+        now: LogTime,
+        quotas: impl Iterator<Item = &'a KeyPattern>,
+        roles: impl Iterator<Item = &'a Role>,
+    ) {
+        if self.extension.is_some_and(|it| it.until <= now) {
+            self.set_extension(None);
         }
-        let store = self.keys();
-        if !store.exceeds_history_limits() && !store.has_many_gaps() {
+        if !self.exceeds_history_limits() && !self.has_many_gaps() {
             return;
         }
-        let teams = if store.isolates_prefixes {
-            self.key_teams()
+        let teams = if self.isolates_prefixes {
+            let find = || Arc::new(KeyTeams::new(quotas, roles));
+            Arc::clone(self.teams.0.get_or_insert_with(find))
         } else {
             Arc::default()
         };
-        self.keys_mut().evict(&teams);
-        self.keys_mut().limit_gaps(&teams);
-    }
-
-    fn key_teams(&mut self) -> Arc<KeyTeams> {
-        if let Some(teams) = &self.keys().teams.0 {
-            return Arc::clone(teams);
-        }
-        let quotas = self.all_quotas().filter_map(|(pattern, _)| beginning(pattern));
-        let mut teams = KeyTeams(quotas.map(|path| (path, Vec::new())).collect());
-        for role in self.access().roles() {
-            for path in role.key_patterns(KeyAction::Write).filter_map(beginning) {
-                let roles = teams.0.entry(path).or_default();
-                if roles.last() != Some(role.name()) {
-                    roles.push(role.name().clone());
-                }
-            }
-        }
-        Arc::clone(self.keys_mut().teams.0.insert(Arc::new(teams)))
+        self.evict(&teams);
+        self.limit_gaps(&teams);
     }
 }
-
-// === impl CachedTeams ===
 
 /// Equal states may differ in whether they have filled the cache.
 impl PartialEq for CachedTeams {
@@ -126,6 +107,19 @@ impl Eq for CachedTeams {}
 // === impl KeyTeams ===
 
 impl KeyTeams {
+    fn new<'a>(quotas: impl Iterator<Item = &'a KeyPattern>, roles: impl Iterator<Item = &'a Role>) -> Self {
+        let mut teams = Self(quotas.filter_map(beginning).map(|path| (path, Vec::new())).collect());
+        for role in roles {
+            for path in role.key_patterns(KeyAction::Write).filter_map(beginning) {
+                let roles = teams.0.entry(path).or_default();
+                if roles.last() != Some(role.name()) {
+                    roles.push(role.name().clone());
+                }
+            }
+        }
+        teams
+    }
+
     pub(super) fn pattern_count(&self) -> usize {
         self.0.len()
     }
@@ -212,14 +206,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn teams_are_reused_until_a_role_changes() {
-        let mut state = State::new();
-        assert!(Arc::ptr_eq(&state.key_teams(), &state.key_teams()));
-        assert_eq!(state, State::new());
+    fn teams_are_compared_again_after_a_change_of_a_role() {
+        let mut store = KeyStore::default();
+        store.teams.0 = Some(Arc::default());
+        assert_eq!(store, KeyStore::default());
         let rules = vec!["key-write default/app/*".parse().unwrap()];
-        state.put_role(&Role::new("app".parse().unwrap(), rules).unwrap());
-        assert!(state.key_teams().0.contains_key(&Bytes::from("default/app/")));
-        state.remove_role(&"app".parse().unwrap());
-        assert!(state.key_teams().0.is_empty());
+        store.replace_role(None, Some(&Role::new("app".parse().unwrap(), rules).unwrap()));
+        assert!(store.teams.0.is_none());
     }
 }

@@ -35,7 +35,7 @@ impl KeyStore {
         }
     }
 
-    pub(super) fn exceeds_history_limits(&self) -> bool {
+    pub(crate) fn exceeds_history_limits(&self) -> bool {
         let (len_max, deletions_max) = self.history_limits();
         self.history_len > len_max || self.deletions.len() > deletions_max
     }
@@ -48,7 +48,7 @@ impl KeyStore {
         }));
     }
 
-    pub(super) fn set_extension(&mut self, extension: Option<Extension>) {
+    pub(crate) fn set_extension(&mut self, extension: Option<Extension>) {
         if let Some(old) = std::mem::replace(&mut self.extension, extension) {
             self.subtract(KeyObject::Extension(old));
         }

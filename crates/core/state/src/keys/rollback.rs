@@ -11,7 +11,6 @@ use quorate_model::{
 };
 
 use super::{KeyRejection, KeyStore, PastVersion};
-use crate::State;
 
 /// The flags with which Consul's clients mark the keys of their locks, and those of their semaphores.
 const LOCK_FLAGS: [u64; 2] = [0x2ddc_cbc0_58a5_0c18, 0xe0f6_9a2b_aa41_4de0];
@@ -53,33 +52,10 @@ pub(super) fn has_lock_flags(entry: &KeyEntry) -> bool {
     LOCK_FLAGS.contains(&entry.flags)
 }
 
-impl State {
-    /// Whether the history could keep the values that these deletions and rollbacks of the next entry would remove, apart
-    /// from those of held keys. It deletes them in this copy of the state, which takes as long as the real write.
-    pub fn can_undo(mut self, namespace: &NamespaceName, operations: &[Operation]) -> bool {
-        let Some(keys) = self.keys().removed_by(namespace, operations) else {
-            return false;
-        };
-        let before = self.revision();
-        let next = Revision::new(before.get().saturating_add(1));
-        let stamp = Stamp::new(next, None, None, Comment::default());
-        let ceiling = self.keys().history_ceiling();
-        for key in &keys {
-            self.write_key(key, None, &stamp, Some(ceiling));
-        }
-        // An extension ends, and later writes finish the eviction that one entry leaves.
-        self.keys_mut().set_extension(None);
-        while self.keys().exceeds_history_limits() {
-            self.enforce_history_limits();
-        }
-        keys.iter()
-            .all(|key| matches!(self.keys().get_at(key, before), PastVersion::Known(Some(_))))
-    }
-}
 
 impl KeyStore {
     /// The keys whose values the deletions and rollbacks among `operations` remove; none if there are too many to keep.
-    fn removed_by(&self, namespace: &NamespaceName, operations: &[Operation]) -> Option<Vec<Key>> {
+    pub(crate) fn removed_by(&self, namespace: &NamespaceName, operations: &[Operation]) -> Option<Vec<Key>> {
         let mut keys = Vec::new();
         let mut examined = 0;
         for operation in operations {

@@ -9,18 +9,8 @@ use quorate_model::{
 };
 
 use super::State;
-use crate::{Counted, Rejection, format::ObjectV1, token_shares::TokenShares};
+use crate::{Counted, Rejection, created::Created, format::ObjectV1, token_shares::TokenShares};
 
-/// An object that counts towards the token that created it.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Created {
-    Override(AnyOverrideTarget),
-    Settings(ServiceKey),
-    Minimum(ServiceKey),
-    Origin(NamespaceName, OriginName),
-    Guard(GuardScope),
-    Query(QueryId),
-}
 
 /// The tokens of all such objects.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -28,21 +18,6 @@ pub(super) struct Creators {
     pub(super) tokens: OrdMap<Created, TokenId>,
     /// Also counts the objects without a token. Omits kinds without objects.
     shares: OrdMap<Counted, TokenShares>,
-}
-
-// === impl Created ===
-
-impl Created {
-    fn counted(&self) -> Counted {
-        match self {
-            Self::Override(_) => Counted::Overrides,
-            Self::Settings(_) => Counted::ServiceSettings,
-            Self::Minimum(_) => Counted::Minimums,
-            Self::Origin(..) => Counted::Origins,
-            Self::Guard(_) => Counted::Guards,
-            Self::Query(_) => Counted::Queries,
-        }
-    }
 }
 
 // === impl State ===

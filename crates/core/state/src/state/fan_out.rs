@@ -12,7 +12,7 @@ use quorate_model::{InstanceId, InstanceKey, LeaseId, ServiceKey};
 use self::service_changes::ServiceChanges;
 use super::State;
 use crate::{
-    Command, ConsulCommand, Mutation, Operation, Rejection,
+    Command, ConsulCommand, FanOut, Mutation, Operation, Rejection,
     traffic::{NODES, host_of},
 };
 
@@ -25,10 +25,6 @@ const COUNTED_PER_EXAMINED: usize = 5;
 /// The instances on nodes that are counted, so that counting stays cheap. So many take the whole share of a team.
 const ON_NODES_MAX: usize = 16_384;
 
-/// The instances that a command may examine or change through a node, a failover, a minimum or another scale of weights.
-/// The unit is one examined instance.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct FanOut(pub u32);
 
 /// The sum over the instances of a command.
 struct Count<'a> {

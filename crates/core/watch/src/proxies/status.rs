@@ -5,20 +5,12 @@ use std::{iter::successors, ops::Bound, time::Duration};
 use quorate_model::{PageRequest, Revision, ServiceKey};
 
 use super::{Proxies, ProxyClient};
-use crate::Hub;
+use crate::{Hub, ProxyCounts};
 
 /// The streams in a page, and the services that each lists: a page stays below the 4 MiB that gRPC clients accept.
 const PAGE_SIZE_MAX: usize = 100;
 const SERVICES_MAX: usize = 50;
 
-/// The numbers of all xDS streams of a member.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct ProxyCounts {
-    /// Open streams.
-    pub streams: usize,
-    /// Those whose client lacks a resource because it has rejected the response.
-    pub rejecting: usize,
-}
 
 /// An open xDS stream.
 #[derive(Debug, Clone, PartialEq, Eq)]

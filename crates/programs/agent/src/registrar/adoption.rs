@@ -90,7 +90,7 @@ impl Registrar {
         for &(key, service) in due {
             let is_taken = (self.refusals.get(key)).is_some_and(|it| it.reason == Some(Reason::AlreadyExists));
             let may_have_moved =
-                !self.former_owners.is_empty() || service.active_checks().count() < service.checks.len();
+                self.owners.has_moved() || service.active_checks().count() < service.checks.len();
             if is_taken || (may_have_moved && !self.records.get(key).is_some_and(Record::is_held)) {
                 keys.push(key.clone());
             }
@@ -164,7 +164,7 @@ impl Registrar {
             return Takeover::Forbidden;
         };
         let is_replaced = match (self.role, instance.lease()) {
-            _ if self.is_former_owner(instance.spec().holder().owner.as_ref()) => true,
+            _ if self.owners.is_former(instance.spec().holder().owner.as_ref()) => true,
             (_, None) => false,
             (Role::Wrapper, Some(_)) => {
                 !self.has_enabled && instance.spec().endpoints().as_slice()[0].address == self.address

@@ -3,8 +3,10 @@
 //! An exact clone of a host has the same evidence as a host that has moved. So a lease that is still renewed is left
 //! alone, and each stored secret is used only once.
 
+use std::collections::BTreeMap;
 use std::{fmt, fs, mem, path::PathBuf, sync::Arc, time::Duration};
 
+use quorate_model::LeaseId;
 use quorate_client::{Error, LeaseOptions, LeaseState};
 use quorate_model::{InstanceKey, Lease, Owner};
 use tokio::time::Instant;
@@ -34,9 +36,21 @@ pub(crate) struct EarlierOwner {
     pub(crate) file: Option<PathBuf>,
 }
 
+/// The owners and the leases that a registrar had before its current ones.
+#[derive(Debug, Default)]
+pub(super) struct Owners {
+    /// Those whose leases are not abandoned yet.
+    earlier: Vec<EarlierOwner>,
+    observed: BTreeMap<LeaseId, ObservedLease>,
+    /// The owners of the leases that this process has replaced, the latest first.
+    former: Vec<Owner>,
+    /// The history in which the leases of predecessors were abandoned.
+    pub(super) cleared_in: Option<History>,
+}
+
 /// A lease of another owner with the name and the machine id of this host, which holds a defined id.
 #[derive(Debug)]
-pub(super) struct ObservedLease {
+struct ObservedLease {
     lease: Lease,
     reads: u32,
     /// Absent once the lease is abandoned.
@@ -56,31 +70,68 @@ impl fmt::Debug for EarlierOwner {
     }
 }
 
+// === impl Owners ===
+
+impl Owners {
+    pub(super) fn new(earlier: Vec<EarlierOwner>) -> Self {
+        Self { earlier, ..Self::default() }
+    }
+
+    /// Adds the owner of `leases`, which `next` replaces, and the `stored` ones.
+    fn replace(&mut self, leases: &Leases, next: Option<&Owner>, stored: Vec<EarlierOwner>) {
+        self.former.retain(|it| Some(it) != next);
+        self.former.splice(..0, leases.owner().cloned());
+        self.former.truncate(OWNERS_MAX);
+        self.cleared_in = None;
+        let former = leases.owner().cloned().map(|owner| EarlierOwner {
+            owner,
+            seed: leases.seed().to_owned(),
+            file: None,
+        });
+        let unstored = mem::replace(&mut self.earlier, stored);
+        for earlier in unstored.into_iter().chain(former) {
+            let is_known = self.earlier.iter().any(|it| it.owner == earlier.owner);
+            if !is_known && Some(&earlier.owner) != next {
+                self.earlier.push(earlier);
+            }
+        }
+        self.earlier.truncate(OWNERS_MAX);
+        self.observed
+            .retain(|_, it| it.lease.owner .as_ref() != next && it.read_at.is_some());
+    }
+
+    /// Whether this process has replaced its leases.
+    pub(super) fn has_moved(&self) -> bool {
+        !self.former.is_empty()
+    }
+
+    /// Whether this process has had the owner.
+    pub(super) fn is_former(&self, owner: Option<&Owner>) -> bool {
+        owner.is_some_and(|it| self.former.contains(it))
+    }
+
+    /// The owners that may be predecessors, or may still be running.
+    pub(super) fn undecided(&self) -> impl Iterator<Item = &Owner> {
+        self.observed
+            .values()
+            .filter_map(|it| it.read_at.and(it.lease.owner.as_ref()))
+    }
+
+    fn forget(&mut self, owner: Option<&Owner>) {
+        let forgotten = self.earlier.extract_if(.., |it| Some(&it.owner) == owner);
+        for file in forgotten.filter_map(|it| it.file) {
+            _ = fs::remove_file(file);
+        }
+    }
+}
+
 // === impl Registrar ===
 
 impl Registrar {
     /// Continues with the leases of another address. The current leases are never renewed again, because that would
     /// return their lapsed instances with the lost address.
     pub(crate) fn replace_leases(&mut self, (options, mut seeds): (LeaseOptions, Seeds)) {
-        self.former_owners.retain(|it| Some(it) != options.owner.as_ref());
-        self.former_owners.splice(..0, self.leases.owner().cloned());
-        self.former_owners.truncate(OWNERS_MAX);
-        self.cleared_in = None;
-        let former = self.leases.owner().cloned().map(|owner| EarlierOwner {
-            owner,
-            seed: self.leases.seed().to_owned(),
-            file: None,
-        });
-        let unstored = mem::replace(&mut self.earlier_owners, mem::take(&mut seeds.earlier));
-        for earlier in unstored.into_iter().chain(former) {
-            let is_known = self.earlier_owners.iter().any(|it| it.owner == earlier.owner);
-            if !is_known && Some(&earlier.owner) != options.owner.as_ref() {
-                self.earlier_owners.push(earlier);
-            }
-        }
-        self.earlier_owners.truncate(OWNERS_MAX);
-        self.observed
-            .retain(|_, it| it.lease.owner != options.owner && it.read_at.is_some());
+        self.owners.replace(&self.leases, options.owner.as_ref(), mem::take(&mut seeds.earlier));
         self.leases = Arc::new(Leases::new(
             self.client.clone(),
             options,
@@ -90,14 +141,10 @@ impl Registrar {
         self.renewals = start_renewals(&self.client, &self.leases);
     }
 
-    /// Whether this process has had the owner.
-    pub(super) fn is_former_owner(&self, owner: Option<&Owner>) -> bool {
-        owner.is_some_and(|it| self.former_owners.contains(it))
-    }
 
     pub(super) fn observe(&mut self, lease: Lease) {
-        if self.leases.is_of_this_machine(&lease) && self.observed.len() < LEASES_MAX {
-            self.observed.insert(
+        if self.leases.is_of_this_machine(&lease) && self.owners.observed.len() < LEASES_MAX {
+            self.owners.observed.insert(
                 lease.id,
                 ObservedLease {
                     lease,
@@ -108,30 +155,23 @@ impl Registrar {
         }
     }
 
-    /// The owners that may be predecessors, or may still be running.
-    pub(super) fn undecided_owners(&self) -> impl Iterator<Item = &Owner> {
-        self.observed
-            .values()
-            .filter_map(|it| it.read_at.and(it.lease.owner.as_ref()))
-    }
 
     /// The next call continues after an error.
     pub(super) async fn abandon_earlier_owners(&mut self) -> Result<(), Error> {
         let is_due = |it: &&ObservedLease| it.read_at.is_some_and(|at| at <= Instant::now());
-        let due: Vec<_> = self
-            .observed
+        let due: Vec<_> = self.owners.observed
             .values()
             .filter(is_due)
             .map(|it| it.lease.clone())
             .collect();
         for lease in due {
             match self.abandon_if_silent(&lease).await {
-                Err(error) if is_refusal(&error) || is_ended_or_hidden(&error) => _ = self.observed.remove(&lease.id),
+                Err(error) if is_refusal(&error) || is_ended_or_hidden(&error) => _ = self.owners.observed.remove(&lease.id),
                 result => result?,
             }
         }
         while let Some(earlier) =
-            (self.earlier_owners.iter()).find(|it| self.undecided_owners().all(|owner| *owner != it.owner))
+            (self.owners.earlier.iter()).find(|it| self.owners.undecided().all(|owner| *owner != it.owner))
         {
             let owner = earlier.owner.clone();
             match self
@@ -141,7 +181,7 @@ impl Registrar {
             {
                 Err(error) if error.is_retryable() || !is_refusal(&error) => return Err(error),
                 // An older cluster refuses the report, and has not stored the hash either.
-                Ok(()) | Err(_) => self.forget_owner(Some(&owner)),
+                Ok(()) | Err(_) => self.owners.forget(Some(&owner)),
             }
         }
         Ok(())
@@ -149,7 +189,7 @@ impl Registrar {
 
     async fn abandon_if_silent(&mut self, lease: &Lease) -> Result<(), Error> {
         let state = self.lease_state(lease.id).await?;
-        let is_silent = self.is_former_owner(lease.owner.as_ref()) || has_missed_renewal(&state);
+        let is_silent = self.owners.is_former(lease.owner.as_ref()) || has_missed_renewal(&state);
         if is_silent {
             match self.client.abandon_leases(self.share_secret(lease).await?).await {
                 // An older cluster has no abandoned leases.
@@ -159,31 +199,25 @@ impl Registrar {
                 reported => reported?,
             }
         }
-        if let Some(observed) = self.observed.get_mut(&lease.id) {
+        if let Some(observed) = self.owners.observed.get_mut(&lease.id) {
             observed.reads += 1;
             observed.read_at = (!is_silent).then(|| Instant::now() + Duration::from(lease.ttl) / READS_PER_TTL);
             if !is_silent && observed.reads >= READS_MAX {
-                self.observed.remove(&lease.id);
-                self.forget_owner(lease.owner.as_ref());
+                self.owners.observed.remove(&lease.id);
+                self.owners.forget(lease.owner.as_ref());
             }
         }
         Ok(())
     }
 
-    fn forget_owner(&mut self, owner: Option<&Owner>) {
-        let forgotten = self.earlier_owners.extract_if(.., |it| Some(&it.owner) == owner);
-        for file in forgotten.filter_map(|it| it.file) {
-            _ = fs::remove_file(file);
-        }
-    }
 
     /// Revokes the leases that this process has had before a move. Returns an instance that stays in responses until
     /// the lease of an earlier process lapses.
     pub(super) async fn close_earlier_owners(&self) -> Result<Option<InstanceKey>, Error> {
         let mut staying = None;
-        for id in self.observed.keys() {
+        for id in self.owners.observed.keys() {
             match self.lease_state(*id).await {
-                Ok(state) if self.is_former_owner(state.lease.owner.as_ref()) => {
+                Ok(state) if self.owners.is_former(state.lease.owner.as_ref()) => {
                     self.client.revoke_lease(*id).await?;
                 }
                 Ok(mut state) if !state.lapsed => staying = staying.or(state.instances.pop()),

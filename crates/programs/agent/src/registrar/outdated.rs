@@ -91,7 +91,7 @@ impl Registrar {
             }
             let (lease, reason) = (record.lease, format!("the definition is refused: {}", refusal.message));
             let must_leave = if !self.is_own(&instance) {
-                self.is_former_owner(instance.spec().holder().owner.as_ref())
+                self.owners.is_former(instance.spec().holder().owner.as_ref())
             } else if self.is_outdated(&instance, &wanted) {
                 !registered.is_some_and(|it| it.is_incomplete())
             } else {

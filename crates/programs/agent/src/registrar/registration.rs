@@ -29,7 +29,7 @@ impl Registrar {
         for (key, service) in &catalog.services {
             let registered = self.records.get(key).and_then(|record| record.registered.as_ref());
             if registered.is_some_and(|(registered, _)| Arc::ptr_eq(registered, service) || registered == service)
-                || self.is_delayed(key)
+                || self.refusals.is_delayed(key)
                 || (self.lacks_results(service) && !self.hides_failure(key, service))
                 || self.has_successor(key).await?
             {
@@ -69,7 +69,7 @@ impl Registrar {
                         Write::register(key.service.clone(), key.id.clone(), options),
                     ));
                 }
-                Err(problem) => self.refuse(key, None, problem.to_string()),
+                Err(problem) => self.refuse(key, None, &problem.to_string()),
             }
         }
         let mut failure = Ok(());
@@ -129,7 +129,7 @@ impl Registrar {
                 && (last.is_none() || it.spec().holder().incarnation != last)
         });
         if is_taken {
-            self.refuse(key, None, "another process has registered this id".to_owned());
+            self.refuse(key, None, "another process has registered this id");
         }
         Ok(is_taken)
     }

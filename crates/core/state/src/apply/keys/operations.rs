@@ -13,15 +13,13 @@ use quorate_model::{
     old_rules,
 };
 
+use crate::rejection::EXAMINED_KEYS_MAX;
 use super::{locks::held, plan::Plan};
 use crate::{
     KeyRejection, KeyWrite, Limit, Rejection, RollbackPreview, Sender, State,
     keys::{Group, Undo},
 };
 
-/// The keys that a step of an operation on a prefix may examine. A value counts once more for each
-/// [`COMPARED_LEN_PER_KEY`] bytes.
-pub(crate) const EXAMINED_MAX: usize = 200_000;
 
 /// The same for a transaction that is not a step, so that repeating an operation does not multiply the work of an entry.
 pub(super) const EXAMINED_AT_ONCE_MAX: usize = 2 * CHANGES_MAX;
@@ -247,7 +245,7 @@ impl Planner<'_> {
         self.examined += 1 + value_len / COMPARED_LEN_PER_KEY;
         let limit = Limit::ExaminedKeys;
         let max = if self.may_stop_early {
-            EXAMINED_MAX
+            EXAMINED_KEYS_MAX
         } else {
             EXAMINED_AT_ONCE_MAX
         };

@@ -10,8 +10,9 @@ use quorate_model::{
     },
 };
 
+use crate::rejection::EXAMINED_KEYS_MAX;
 use super::{
-    operations::{EXAMINED_AT_ONCE_MAX, EXAMINED_MAX},
+    operations::EXAMINED_AT_ONCE_MAX,
     plan::Plan,
 };
 use crate::{
@@ -241,7 +242,7 @@ impl Planner<'_> {
         let mut keys = self.plan.planned_in(scope);
         if !self.is_transaction {
             // The first step finds a lock that would stop a later one.
-            let mut held = store.list_held(scope, None).take(EXAMINED_MAX);
+            let mut held = store.list_held(scope, None).take(EXAMINED_KEYS_MAX);
             held.try_for_each(|entry| check_not_native(entry.holder()))?;
         }
         for (count, entry) in store.list(scope, None).enumerate() {

@@ -5,8 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use imbl::{OrdMap, ordmap::DiffItem};
 use quorate_model::{GuardScope, ReadableServices, ServicePattern};
 
-use super::GuardState;
-use crate::State;
+use crate::{State, guards::GuardState};
 
 /// The cached sets of patterns. Tokens with the same roles share one.
 const ENTRIES_MAX: usize = 4_096;
@@ -28,8 +27,8 @@ impl GuardCounts {
         let ReadableServices::Matching(patterns) = readable else {
             return state.raised_guard_count();
         };
-        if !self.states.ptr_eq(&state.guards().states) {
-            self.update(&state.guards().states);
+        if !self.states.ptr_eq(state.guards().states()) {
+            self.update(state.guards().states());
         }
         if let Some(count) = self.counts.get(patterns) {
             return *count;
