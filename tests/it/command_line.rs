@@ -8,9 +8,7 @@ mod dev;
 #[cfg(feature = "long")]
 mod typed_input;
 
-use std::time::Duration;
-
-use quorate_tests::{Cluster, ensure, eventually, run};
+use quorate_tests::Cluster;
 use serde_json::Value;
 
 mod contexts;

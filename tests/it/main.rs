@@ -5,7 +5,12 @@
 
 #![cfg_attr(
     not(feature = "long"),
-    allow(dead_code, unused_imports, unused_macros, reason = "the long tests use the other helpers")
+    allow(
+        dead_code,
+        unused_imports,
+        unused_macros,
+        reason = "the long tests use the other helpers"
+    )
 )]
 
 mod agent;

@@ -16,7 +16,6 @@ const PAGE: &str = "docs/monitoring.md";
 /// Endings of the series of a histogram.
 const HISTOGRAM_SERIES: [&str; 3] = ["_bucket", "_count", "_sum"];
 
-
 #[test]
 fn every_alert_is_tested_and_has_a_runbook() {
     let rules: Value = serde_saphyr::from_str(&tree::file(ALERTS).text).expect("the file is YAML");

@@ -70,7 +70,10 @@ fn run_and_test_build_each_library_with_the_same_features() {
     let of_tests = packages_with_features(&["--workspace", "--edges=normal,build,dev"]);
     let of_run = packages_with_features(&["--edges=normal,build"]);
     let different: Vec<_> = of_run.difference(&of_tests).collect();
-    assert!(different.is_empty(), "tests need more features than {different:?}: add them to {TEST_FEATURES}");
+    assert!(
+        different.is_empty(),
+        "tests need more features than {different:?}: add them to {TEST_FEATURES}"
+    );
 }
 
 fn packages_with_features(options: &[&str]) -> BTreeSet<String> {
@@ -82,7 +85,9 @@ fn packages_with_features(options: &[&str]) -> BTreeSet<String> {
         .expect("cargo starts");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let text = String::from_utf8_lossy(&output.stdout);
-    text.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
+    text.lines()
+        .map(|line| line.trim_end_matches(" (*)").to_owned())
+        .collect()
 }
 
 #[test]

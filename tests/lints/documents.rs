@@ -9,7 +9,10 @@
 //!
 //! The line of an ignored test names its part of `.ci/long`. Each section needs a test that is not ignored.
 
-use quorate_tests::{tree, tree::{Offences, SourceFile}};
+use quorate_tests::{
+    tree,
+    tree::{Offences, SourceFile},
+};
 
 use crate::links;
 

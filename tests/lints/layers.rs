@@ -285,14 +285,9 @@ fn generated_types_are_used_only_by_network_code() {
 #[test]
 fn published_crates_include_only_their_own_files() {
     let sources = tree::files("rs");
-    for package in packages()
-        .iter()
-        .filter(|package| package.publish.is_none())
-    {
+    for package in packages().iter().filter(|package| package.publish.is_none()) {
         let directory = manifest_path(package).replace("Cargo.toml", "");
-        for file in sources.iter()
-            .filter(|file| file.path.starts_with(&directory))
-        {
+        for file in sources.iter().filter(|file| file.path.starts_with(&directory)) {
             for (number, line) in file.lines().filter(|(_, line)| line.contains("include_")) {
                 let depth = file.path[directory.len()..].matches('/').count();
                 let ups = line.matches("../").count();

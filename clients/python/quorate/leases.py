@@ -10,6 +10,7 @@ import sys
 import threading
 import time
 from collections.abc import Iterator
+from typing import Any
 
 from .cluster import Cluster
 from .errors import OutcomeUnknownError, UnavailableError
@@ -43,6 +44,12 @@ def _grant(cluster: Cluster, ttl: float, owner: str | None = None, lock_delay: f
     except OutcomeUnknownError as error:
         # A lease that is never used has no effect, and lapses.
         raise UnavailableError("UNAVAILABLE", f"cannot get a lease: {error.message}", True) from error
+
+
+def renew(cluster: Cluster, lease: int, ttl: float) -> dict[str, Any]:
+    """Renews a lease, and returns the response."""
+    # Each attempt has a sixth of the TTL, so that the third member gets the renewal before the lease lapses.
+    return cluster.request("POST", "/v1/leases/renew", body={"leaseIds": [lease]}, timeout=ttl / 2, repeatable=True)
 
 
 class RenewedLease:
@@ -101,11 +108,7 @@ class RenewedLease:
 
     def _renew(self) -> None:
         sent_at = now()
-        # Each attempt has a sixth of the TTL, so that the third member gets the renewal before the lease lapses.
-        response = self._cluster.request(
-            "POST", "/v1/leases/renew", body={"leaseIds": [self.id]}, timeout=self._ttl / 2, repeatable=True
-        )
-        if response["renewed"][0]["state"] != "live":
+        if renew(self._cluster, self.id, self._ttl)["renewed"][0]["state"] != "live":
             self.stop()
         elif self.is_valid():
             self._expires_at = sent_at + self._ttl

@@ -16,6 +16,7 @@ from typing import Any, final
 from . import cancellation, termination
 from .cluster import Cluster
 from .errors import AccessDeniedError, NotPropagatedError, QuorateError, UnavailableError, invalid
+from .leases import renew
 from .workers import DRAINED, GENERATION, INCARNATION, LEASE, Group
 
 logger = logging.getLogger("quorate")
@@ -306,11 +307,7 @@ class Registration:
         _open.discard(self)
 
     def _renew(self) -> None:
-        leases = {"leaseIds": [self._state[LEASE]]}
-        # Each attempt has a sixth of the TTL, so that the third member gets the renewal before the lease lapses.
-        response = self._cluster.request(
-            "POST", "/v1/leases/renew", body=leases, timeout=self._ttl / 2, repeatable=True
-        )
+        response = renew(self._cluster, self._state[LEASE], self._ttl)
         self._cluster.rebalance(response["header"])
         renewed = response["renewed"][0]
         if renewed["state"] != "unknown":

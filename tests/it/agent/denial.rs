@@ -5,7 +5,7 @@ mod restarts;
 
 use std::{fs, net::TcpListener};
 
-use quorate_client::{Client, LeaseSecret, Reason, SessionOptions, WatchChange, WatchEvent};
+use quorate_client::{Client, LeaseSecret, Reason, SessionOptions};
 use quorate_model::{
     Check, CheckOutput, Checks, Consistency, Filter, LeaseId, LeaseTtl, Liveness, Probe, SpecParts, Verdict,
 };

@@ -8,14 +8,14 @@ use std::{
     sync::atomic::{AtomicU32, Ordering},
 };
 
-use quorate_tests::tree;
 use quorate_client::Client;
 use quorate_model::Consistency;
+use quorate_tests::tree;
 use quorate_tests::{Process, READY_WITHIN, ensure, eventually, id, parts, registration, run_with, service};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use tempfile::TempDir;
 
-use crate::{ http::client::HttpApi};
+use crate::http::client::HttpApi;
 
 /// A `quorate dev` process with its own ports and its own directory for temporary files.
 struct Dev {

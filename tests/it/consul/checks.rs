@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures::{FutureExt as _, future::join_all};
+use futures::FutureExt as _;
 use quorate_tests::{READY_WITHIN, ensure, eventually};
 use serde_json::json;
 use tokio::{

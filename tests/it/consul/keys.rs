@@ -1,13 +1,10 @@
 //! `/v1/kv`: refused requests, long trees, and the same keys in the native API.
 
-use futures::future::join_all;
-use quorate_tests::READY_WITHIN;
 use serde_json::{Value, json};
-use tokio::time::timeout;
 
 use super::{
     api,
-    blocking::{index, statistic, wait_for_queries},
+    blocking::{index, wait_for_queries},
     start,
 };
 use crate::http::client::{HttpApi, Reply};

@@ -5,7 +5,7 @@ use std::cell::Cell;
 use futures::future::join_all;
 use serde_json::json;
 
-use super::{api, put, put_ok, register, sessions, start};
+use super::{api, register, sessions, start};
 use crate::http::client::HttpApi;
 
 /// The hosts that change their service at the same time, so that the member applies entries during other requests.

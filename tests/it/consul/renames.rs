@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{REGISTER, api, passing, put, put_ok, register, sessions, start};
+use super::{REGISTER, api, passing, put, register, sessions, start};
 use crate::http::client::HttpApi;
 
 const HOST: [u8; 4] = [127, 0, 0, 71];

@@ -5,7 +5,6 @@ use serde_json::{Value, json};
 use super::{
     api,
     keys::{entry, write},
-    put,
     sessions::create,
     start,
 };

@@ -1,11 +1,8 @@
 //! A server that only checks its configuration, or that cannot listen or reach its peers.
 
-use std::{net::TcpListener, time::Duration};
+use std::net::TcpListener;
 
-use quorate_model::Consistency;
-use quorate_tests::{
-    Cluster, Loopback, Process, READY_WITHIN, ensure, eventually, id, parts, registration, run, run_with, service,
-};
+use quorate_tests::{Cluster, Loopback, Process, READY_WITHIN, ensure, eventually, run};
 use rustix::process::Signal;
 
 use crate::deployment::single_server::SingleServer;

@@ -8,7 +8,7 @@ use quorate_tests::{Finished, Loopback, Process, READY_WITHIN, ensure, eventuall
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::{ deployment::single_server::SingleServer};
+use crate::deployment::single_server::SingleServer;
 
 const NODES: [&str; 3] = ["node-1", "node-2", "node-3"];
 

@@ -10,7 +10,7 @@ use quorate_tests::{
 };
 use tempfile::TempDir;
 
-use crate::{ deployment::packages::assert_licences};
+use crate::deployment::packages::assert_licences;
 
 /// The directory of the sources in the first stage.
 const SOURCES: &str = "/src";

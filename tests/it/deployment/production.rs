@@ -13,9 +13,7 @@ use quorate_tests::{Network, READY_WITHIN, ensure, eventually, missing, skip};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::{
-    deployment::{packages::make_packages, scheduled_backups::drill_script},
-};
+use crate::deployment::{packages::make_packages, scheduled_backups::drill_script};
 use host::{HOSTS, Host};
 
 const NODES: [&str; 3] = ["node-1", "node-2", "node-3"];

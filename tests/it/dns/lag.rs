@@ -1,28 +1,16 @@
 //! A member that is behind the majority, with clients that cannot see the staleness of a response.
 
-use std::{fs, time::Duration};
+use std::fs;
 
-use futures::future::select_all;
-use hickory_proto::rr::rdata::opt::EdnsOption;
 use quorate_tests::{Direction, ProcessEnvironment, Proxy, TrafficMode};
-use tokio::time::{interval, sleep};
 
 use super::*;
-use crate::{
-    consul,
-    eureka::{self, Eureka},
-};
+use crate::eureka::{self, Eureka};
 
 const WEB: &str = "WeB.service.west.consul.";
 
-
-
 /// Adds a learner, and drains one of two instances after more writes than the learner can receive during a test.
-async fn drain_beside_a_slow_learner(
-    cluster: &mut Cluster,
-    token: Option<&str>,
-    settings: &[(&str, String)],
-) -> Proxy {
+async fn drain_beside_a_slow_learner(cluster: &mut Cluster, token: Option<&str>, settings: &[(&str, String)]) -> Proxy {
     let proxy = Proxy::start(cluster.addresses(2).peer);
     let join = [
         "--learner".to_owned(),

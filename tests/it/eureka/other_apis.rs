@@ -1,18 +1,10 @@
 //! Instances of other APIs in Eureka, and clients of Eureka as callers.
 
-use hickory_proto::rr::RecordType;
 use quorate_tests::{READY_WITHIN, ensure, eventually};
 use serde_json::json;
 
 use super::{Eureka, instance, line, register_natively, start, text};
-use crate::{
-    consul,
-    consul::put_ok,
-    dns::DnsClient,
-    grpc_api::wire,
-    http::client::HttpApi,
-    xds::client::{Ads, ENDPOINTS, node},
-};
+use crate::{consul, consul::put_ok, http::client::HttpApi};
 
 #[tokio::test]
 #[ignore = "long: processes"]

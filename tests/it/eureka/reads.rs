@@ -1,9 +1,8 @@
 //! Lists, deltas and formats.
 
-use std::{io::Read as _, time::Duration};
+use std::io::Read as _;
 
 use flate2::read::GzDecoder;
-use quorate_tests::{ensure, eventually};
 use serde_json::json;
 
 use super::{Eureka, address, line, lines, start, text};

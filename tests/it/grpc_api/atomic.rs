@@ -10,7 +10,6 @@ use quorate_client::{
 };
 use quorate_tests::{Cluster, ensure, eventually, id, parts, registration, service};
 use serde_json::{Value, json};
-use tokio::sync::watch;
 
 use crate::http::client::HttpApi;
 

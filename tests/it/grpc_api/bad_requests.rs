@@ -7,9 +7,9 @@ use http_body_util::StreamBody;
 use hyper::{body::Frame, client::conn::http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::Message as _;
-use quorate_model::{Consistency, limits};
+use quorate_model::limits;
 use quorate_proto::registry::{self as pb, registry_client::RegistryClient};
-use quorate_tests::{Cluster, id, parts, registration, service};
+use quorate_tests::Cluster;
 use tokio::{net::TcpStream, task::JoinSet};
 use tonic::{Code, Status, transport::Channel};
 

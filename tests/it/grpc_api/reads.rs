@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 
 use quorate_client::Client;
 use quorate_model::{
-    Availability, AvailabilitySet, Consistency, Filter, Health, HealthSet, Include, InstanceId, InstanceKey, Locality,
-    MaxStaleness, Metadata, NamespaceName, OverrideSpec, OverrideTarget, Policy, SpecParts, Weight,
+    Availability, AvailabilitySet, Consistency, Filter, InstanceId, InstanceKey, Locality, Metadata, NamespaceName,
+    OverrideSpec, OverrideTarget, Policy, SpecParts, Weight,
 };
 use quorate_proto::registry as pb;
 use quorate_tests::{Cluster, id, parts, registration, service};
-use tonic::Code;
 
 use crate::grpc_api::wire;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_client::{Client, LeaseOptions, Lifetime, RegisterOptions};
-use quorate_model::{Consistency, Filter, Include, LeaseId, LeaseTtl, Liveness, Load, Policy};
+use quorate_model::{Consistency, Filter, Include, LeaseId, LeaseTtl, Load, Policy};
 use quorate_tests::{
     Cluster, Finished, Member, Process, READY_WITHIN, SETTLED_WITHIN, ensure, eventually, id, parts, registration,
     service,

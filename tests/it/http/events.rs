@@ -1,7 +1,5 @@
 //! Watches as server-sent events.
 
-use std::collections::BTreeSet;
-
 use quorate_tests::Cluster;
 use serde_json::{Value, json};
 

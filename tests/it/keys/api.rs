@@ -5,12 +5,11 @@ mod large;
 #[cfg(feature = "long")]
 mod locks;
 
-use quorate_proto::registry::{self as pb, transact_request::condition::Requires};
+use quorate_proto::registry::{self as pb};
 use quorate_tests::Cluster;
 
 use super::calls::{
-    Store, VALUE_LEN_MAX, binary, condition, delete_operation, delete_prefix, get, list, outcome, put, put_operation,
-    request_key, rollback, texts, transaction,
+    Store, VALUE_LEN_MAX, binary, delete_prefix, get, list, outcome, put, put_operation, rollback, texts, transaction,
 };
 
 #[tokio::test]

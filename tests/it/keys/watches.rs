@@ -7,9 +7,7 @@ use quorate_proto::registry::{
 };
 use quorate_tests::{Cluster, SETTLED_WITHIN, ensure, eventually};
 
-use super::calls::{
-    Store, VALUE_LEN_MAX, binary, delete_operation, outcome, put, put_operation, resume, start, texts, transaction,
-};
+use super::calls::{Store, delete_operation, outcome, put, put_operation, resume, start, texts, transaction};
 
 #[tokio::test]
 #[ignore = "long: processes"]

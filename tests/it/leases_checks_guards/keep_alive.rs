@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use quorate_client::{Client, LostReason, Registration, RegistrationState};
-use quorate_model::{Availability, Consistency, Filter, InstancePatch, LeaseId, LeaseTtl, Weight};
+use quorate_client::{Client, Registration, RegistrationState};
+use quorate_model::{Consistency, Filter, LeaseId, LeaseTtl};
 use quorate_tests::{
     Cluster, Member, Process, READY_WITHIN, SETTLED_WITHIN, ensure, eventually, id, parts, registration, service,
 };

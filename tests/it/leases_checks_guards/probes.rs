@@ -13,11 +13,10 @@ use std::{
 
 use quorate_client::{Client, Write};
 use quorate_model::{
-    Check, CheckName, CheckOptions, CheckOutput, CheckTimeout, Checks, Consistency, Endpoint, Filter, Generation,
-    GrpcProbe, Health, Holder, HttpProbe, Incarnation, InstanceSpec, MemberId, Pace, PaceParts, Probe,
-    ResolvedInstance, SpecParts, Verdict, assigned_probers,
+    Check, CheckName, Consistency, Endpoint, Filter, Generation, GrpcProbe, Health, HttpProbe, InstanceSpec, Pace,
+    PaceParts, Probe, ResolvedInstance, SpecParts,
 };
-use quorate_tests::{Cluster, ensure, eventually, id, key, registration, report_figure, service};
+use quorate_tests::{Cluster, ensure, eventually, id, registration, report_figure, service};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpSocket, TcpStream},

@@ -1,9 +1,6 @@
 //! How nodes join a cluster.
 
-use std::fs;
-
-use quorate_client::Role;
-use quorate_tests::{Cluster, READY_WITHIN, ensure, eventually, id, parts, registration, service};
+use quorate_tests::{Cluster, READY_WITHIN, ensure, eventually};
 
 #[tokio::test]
 #[ignore = "long: processes"]

@@ -1,8 +1,6 @@
 //! A node replaces a lost member in one membership change.
 
-use quorate_tests::{
-    Cluster, Load, ProcessEnvironment, READY_WITHIN, Release, SETTLED_WITHIN, ensure, eventually, seed,
-};
+use quorate_tests::{Cluster, Load, ProcessEnvironment, READY_WITHIN, SETTLED_WITHIN, ensure, eventually, seed};
 
 /// Concurrent writers: enough that some write is always in flight during a change.
 const WRITERS: usize = 4;
@@ -65,7 +63,6 @@ async fn node_replaces_a_dead_member_at_another_address() {
 async fn node_gives_up_replacing_a_running_member_also_after_its_restart() {
     replace_running_member(&ProcessEnvironment::default()).await;
 }
-
 
 async fn replace_running_member(environment: &ProcessEnvironment) {
     let mut cluster = Cluster::empty();

@@ -1,9 +1,7 @@
 //! The audit file of a real member.
 
 use std::{
-    collections::BTreeSet,
     fs,
-    os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
 };
 
@@ -17,7 +15,6 @@ use quorate_proto::{
 use quorate_tests::{Cluster, READY_WITHIN, ensure, eventually};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::task::JoinSet;
 use tonic::{Code, Request};
 
 use super::access::{mirrors::write_copies, setup};

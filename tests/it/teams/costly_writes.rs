@@ -14,7 +14,7 @@ use quorate_tests::{ProcessEnvironment, service};
 use serde_json::{Value, json};
 
 use super::{
-    Connection, HttpApi, Site, call,
+    HttpApi, Site, call,
     connection::{Pending, complete},
     create_token, endpoints,
     stored::batch,
@@ -66,7 +66,6 @@ async fn receive_first(mut flood: FuturesUnordered<Pending>, status: u16) -> Fut
     flood
 }
 
-
 /// Sends a flood of requests that end with `status`.
 async fn assert_overtaken((site, neighbour): (Site, HttpApi), line: &str, body: impl Fn(u64) -> Value, status: u16) {
     let api = site.native().await;
@@ -88,7 +87,6 @@ fn weight_of_version(number: u64) -> Value {
 async fn write_overtakes_overrides_of_a_large_service() {
     assert_overtaken(start().await, "PUT /v1/overrides", weight_of_version, 200).await;
 }
-
 
 #[cfg(feature = "long")]
 #[tokio::test]
@@ -138,10 +136,6 @@ fn with_check(mut item: Value) -> Value {
     item["register"]["checks"] = json!([{"name": "up", "reported": {}}]);
     item
 }
-
-
-
-
 
 #[cfg(feature = "long")]
 #[tokio::test]

@@ -165,8 +165,6 @@ async fn unread_long_messages_take_limited_memory_and_refuse_no_response() {
     read(&mut waiting[0], LARGE_LEN * 9 / 10).await;
 }
 
-
-
 #[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: limits"]

@@ -2,7 +2,7 @@
 
 use std::{fs, path::PathBuf, process::Stdio};
 
-use quorate_tests::{Cluster, Member, READY_WITHIN, SETTLED_WITHIN, ensure, eventually, report_figure};
+use quorate_tests::{Cluster, Member, READY_WITHIN, ensure, eventually};
 use tokio::{
     io::AsyncReadExt as _,
     process::{Child, Command},

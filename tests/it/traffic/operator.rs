@@ -3,13 +3,9 @@
 use std::time::Duration;
 
 use quorate_client::{Client, OverrideState, model::OverrideSpec};
-use quorate_model::{
-    Availability, Consistency, ExpiresAfter, Filter, Include, Locality, OverrideKind, OverrideTarget, SettingsPatch,
-    Weight,
-};
+use quorate_model::{Consistency, ExpiresAfter, Filter, Locality, OverrideTarget, Weight};
 use quorate_tests::{
-    Cluster, Load, Member, READY_WITHIN, SETTLED_WITHIN, ensure, eventually, id, key, parts, registration,
-    report_figure, seed, service,
+    Cluster, READY_WITHIN, SETTLED_WITHIN, ensure, eventually, id, key, parts, registration, report_figure, service,
 };
 use tokio::time::Instant;
 

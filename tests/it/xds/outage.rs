@@ -1,7 +1,6 @@
 //! Barriers after an outage of the members or the network, while xDS clients may be backing off.
 
-use quorate_client::{ClusterResponse, Status};
-use quorate_tests::{Proxy, TrafficMode, run};
+use quorate_tests::{Proxy, TrafficMode};
 use tonic::transport::Channel;
 
 use super::*;

@@ -15,7 +15,8 @@ use bytes::Bytes;
 use quorate_state::{State, snapshot::Encoder};
 use quorate_storage::SnapshotFramer;
 
-use crate::{handle::Consensus, snapshot, state_machine::SnapshotBuilder, view::Stopping};
+use crate::Compaction;
+use crate::{snapshot, state_machine::SnapshotBuilder, view::Stopping};
 
 pub use restore::NewCluster;
 pub use saved::{SavedError, SavedMember, SavedState, SnapshotSummary};
@@ -37,13 +38,16 @@ pub struct SnapshotPieces {
     next: Option<Bytes>,
 }
 
-// === impl Consensus ===
+// === impl Compaction ===
 
-impl Consensus {
+impl Compaction<'_> {
     /// Captures the state at a moment after the call, with the raft metadata of a snapshot.
     #[boxed]
     pub async fn capture(&self) -> Result<Capture, Stopping> {
-        let builder = self.raft().with_state_machine(|machine| Box::pin(machine.builder()));
+        let builder = self
+            .consensus
+            .raft()
+            .with_state_machine(|machine| Box::pin(machine.builder()));
         let builder = builder.await.map_err(|_| Stopping)?;
         Capture::new(builder).map_err(|error| {
             tracing::error!(%error, "the state cannot be captured");

@@ -45,14 +45,14 @@ use crate::{
 mod bootstrap;
 mod campaigns;
 mod disk_space;
-mod hand_over;
+pub(crate) mod hand_over;
 mod heartbeats;
 mod leader_failover;
 mod leadership;
-mod log_retention;
+pub(crate) mod log_retention;
 mod member_health;
-mod membership;
-mod monitor;
+pub(crate) mod membership;
+pub(crate) mod monitor;
 mod pings;
 mod propose;
 mod read_index;

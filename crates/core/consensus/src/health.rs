@@ -21,7 +21,7 @@ use std::{
 
 use parking_lot::{Mutex, MutexGuard};
 use quorate_model::MemberId;
-use tokio::{sync::watch, time::Instant};
+use tokio::time::Instant;
 
 pub use self::topology::{DiskSpace, Shortage};
 pub(crate) use self::{

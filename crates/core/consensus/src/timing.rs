@@ -129,7 +129,7 @@ impl Timing {
             max_payload_entries: APPEND_ENTRIES_MAX,
             max_append_entries: Some(APPEND_ENTRIES_MAX),
             snapshot_policy: SnapshotPolicy::LogsSinceLast(retention.snapshot_every_entries),
-            // `Consensus::enforce_log_retention` purges the log by bytes instead.
+            // `Compaction::enforce_log_retention` purges the log by bytes instead.
             max_in_snapshot_log_to_keep: u64::MAX,
             // More than the entries between two snapshots: otherwise a follower that has just installed one would
             // always count as lagging.

@@ -1,6 +1,6 @@
 //! The type configuration of openraft, with short names for the derived types.
 
-use std::{fmt, time::Duration};
+use std::fmt;
 
 use bytes::Bytes;
 use openraft::{EntryPayload, alias, entry::RaftPayload, impls};

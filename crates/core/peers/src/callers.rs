@@ -4,9 +4,7 @@ use std::{fmt, net::IpAddr, str::FromStr, sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
 use futures::future::BoxFuture;
-use quorate_consensus::peer_network::{
-    ChannelPurpose, IdentifiedChannel, MESSAGE_LEN_MAX, Malformed, describe, leader_hint,
-};
+use quorate_consensus::peer_network::{ChannelPurpose, IdentifiedChannel, MESSAGE_LEN_MAX, Malformed, describe};
 use quorate_model::{
     MemberId, NamespaceName, PageRequest, ReadableServices, ServiceKey, ServiceName, ServicePattern, TokenId, Version,
     WatchScope,

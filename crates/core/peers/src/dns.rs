@@ -4,15 +4,12 @@ use std::net::SocketAddr;
 
 use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
-use quorate_consensus::peer_network::{ChannelPurpose, MESSAGE_LEN_MAX, Malformed, describe, leader_hint};
-use quorate_model::{MemberId, Revision, TokenId};
+use quorate_consensus::peer_network::{ChannelPurpose, Malformed, describe};
+use quorate_model::{MemberId, TokenId};
 use quorate_proto::peer as pb;
 use quorate_state::Sender;
 use tokio::sync::{mpsc, oneshot};
-use tonic::{
-    Request, Response, Status,
-    service::{Routes, interceptor::InterceptedService},
-};
+use tonic::{Request, Response, Status};
 
 use crate::PeerClient;
 

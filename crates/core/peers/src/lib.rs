@@ -34,7 +34,7 @@ pub struct PeerClient {
 impl PeerClient {
     /// A client on the connections of a raft node.
     pub fn new(consensus: &Consensus) -> Self {
-let consensus = consensus.clone();
+        let consensus = consensus.clone();
         Self { consensus }
     }
 

@@ -4,13 +4,10 @@ use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use async_recursion::async_recursion as boxed;
 use futures::future::BoxFuture;
-use quorate_consensus::peer_network::{ChannelPurpose, MESSAGE_LEN_MAX, Malformed, describe, leader_hint};
+use quorate_consensus::peer_network::{ChannelPurpose, Malformed, describe};
 use quorate_model::{CheckName, CheckOutput, InstanceKey, MemberId, Revision, Verdict};
 use quorate_proto::peer::{self as pb, run_probe_response::Result as WireResult};
-use tonic::{
-    Request, Response, Status,
-    service::{Routes, interceptor::InterceptedService},
-};
+use tonic::{Request, Response, Status};
 
 use crate::PeerClient;
 

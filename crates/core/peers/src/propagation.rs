@@ -4,7 +4,7 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
 use futures::future::BoxFuture;
-use quorate_consensus::peer_network::{ChannelPurpose, MESSAGE_LEN_MAX, Malformed, describe, leader_hint};
+use quorate_consensus::peer_network::{ChannelPurpose, MESSAGE_LEN_MAX, Malformed, describe};
 use quorate_model::{
     Epoch, MemberId, NamespaceName, Owner, Revision, ServiceKey, SessionId, WatchScope,
     keys::{KeyRange, KeyScope},

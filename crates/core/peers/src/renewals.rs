@@ -1,6 +1,6 @@
 //! Replication of lease renewals between members. Renewals never enter the raft log.
 
-use std::{fmt, pin::Pin, sync::Arc, time::Duration};
+use std::{pin::Pin, sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
 use futures::{Stream, StreamExt as _, future::BoxFuture, stream};

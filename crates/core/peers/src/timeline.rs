@@ -5,13 +5,10 @@ use std::sync::Arc;
 use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use quorate_consensus::peer_network::{ChannelPurpose, MESSAGE_LEN_MAX, Malformed, describe, leader_hint};
+use quorate_consensus::peer_network::{ChannelPurpose, MESSAGE_LEN_MAX, describe};
 use quorate_model::{MemberId, Revision};
 use quorate_proto::peer as pb;
-use tonic::{
-    Request, Response, Status,
-    service::{Routes, interceptor::InterceptedService},
-};
+use tonic::{Request, Response, Status};
 
 use crate::PeerClient;
 

@@ -71,23 +71,23 @@ impl ConsensusApi for Consensus {
     }
 
     fn is_isolated(&self) -> bool {
-        self.is_isolated()
+        self.monitoring().is_isolated()
     }
 
     fn may_be_isolated(&self) -> bool {
-        self.may_be_isolated()
+        self.monitoring().may_be_isolated()
     }
 
     fn is_outpaced(&self) -> bool {
-        self.is_outpaced()
+        self.monitoring().is_outpaced()
     }
 
     fn is_reached_by_leader(&self) -> bool {
-        self.is_reached_by_leader()
+        self.membership().is_reached_by_leader()
     }
 
     fn leader_responds(&self) -> bool {
-        self.leader_responds()
+        self.membership().leader_responds()
     }
 
     async fn wait_leader(&self) {

@@ -49,10 +49,23 @@ pub struct KeyStoreStatus {
     pub depths: Vec<(KeyScope, HistoryDepth)>,
 }
 
+/// The requests about keys, locks and sessions.
+#[derive(Debug, Clone, Copy)]
+pub struct KeyRequests<'a> {
+    pub(crate) registry: &'a CallerRegistry,
+}
+
 impl CallerRegistry {
+    /// The requests about keys, locks and sessions.
+    pub fn keys(&self) -> KeyRequests<'_> {
+        KeyRequests { registry: self }
+    }
+}
+
+impl KeyRequests<'_> {
     /// Returns a key, as it is now or as it was at a revision.
     pub async fn get_key(
-        &self,
+        self,
         key: &Key,
         selection: KeySelection,
         consistency: Consistency,
@@ -72,7 +85,7 @@ impl CallerRegistry {
 
     /// Lists the keys of a scope that the caller may read. Unless `with_values` is set, their values do not limit a page.
     pub async fn list_keys(
-        &self,
+        self,
         scope: &KeyScope,
         (selection, with_values): (KeySelection, bool),
         page: &PageRequest<KeyName>,
@@ -102,7 +115,7 @@ impl CallerRegistry {
 
     /// Lists the versions of a key, the newest first. Also returns the last revision of the page, if more follow.
     pub async fn list_versions(
-        &self,
+        self,
         key: &Key,
         page: &PageRequest<Revision>,
         consistency: Consistency,
@@ -131,7 +144,7 @@ impl CallerRegistry {
     /// Returns a function that computes what a rollback would change now. It may examine 200,000 keys, so it belongs on a
     /// worker.
     pub async fn preview_rollback(
-        &self,
+        self,
         scope: KeyScope,
         to: Revision,
         time_left: Duration,
@@ -148,7 +161,7 @@ impl CallerRegistry {
 
     /// Adds a transaction to the growth of the earlier transactions of an import, or returns its error.
     pub async fn preview_import(
-        &self,
+        self,
         transaction: &TransactionParts,
         earlier: GrowthByQuota,
         time_left: Duration,
@@ -166,7 +179,7 @@ impl CallerRegistry {
     /// Returns a function that fails if no rollback could undo the deletions and rollbacks of a transaction. It
     /// belongs on a worker.
     pub async fn require_undo(
-        &self,
+        self,
         transaction: &TransactionParts,
         time_left: Duration,
     ) -> Result<impl FnOnce() -> Result<(), Error> + Send + use<>, Error> {
@@ -192,7 +205,7 @@ impl CallerRegistry {
     }
 
     /// Returns the size and the settings of the store.
-    pub async fn key_store(&self, time_left: Duration) -> Result<WithHeader<KeyStoreStatus>, Error> {
+    pub async fn key_store(self, time_left: Duration) -> Result<WithHeader<KeyStoreStatus>, Error> {
         let query = |state: &State, grants: &Grants| {
             let depths = state.keys().depths().map(|(scope, depth)| (scope.clone(), depth));
             let depths = depths.chain(state.keys().built_in_depth());
@@ -210,17 +223,19 @@ impl CallerRegistry {
 
     /// Sets the limit for the size of all keys.
     pub async fn set_store_size(
-        &self,
+        self,
         size: StoreSize,
         time_left: Duration,
     ) -> Result<WithHeader<TransactionOutcome>, Error> {
-        let (command, deadline) = (Command::SetStoreSize(size), self.shared.deadline(time_left));
-        self.write(&command, Retry::NotIdempotent, &deadline, transacted).await
+        let (command, deadline) = (Command::SetStoreSize(size), self.registry.shared.deadline(time_left));
+        self.registry
+            .write(&command, Retry::NotIdempotent, &deadline, transacted)
+            .await
     }
 
     /// Applies a transaction in one log entry.
     pub async fn write_keys(
-        &self,
+        self,
         transaction: TransactionParts,
         key: Option<RequestKey>,
         time_left: Duration,
@@ -270,29 +285,30 @@ impl CallerRegistry {
             transaction,
             key,
             step,
-            written_at_ms: self.shared.clock.wall_ms(),
+            written_at_ms: self.registry.shared.clock.wall_ms(),
         }));
         let retry = key.map_or(Retry::NotIdempotent, |_| Retry::Idempotent);
-        self.write(&command, retry, &self.shared.deadline(time_left), transacted)
+        self.registry
+            .write(&command, retry, &self.registry.shared.deadline(time_left), transacted)
             .await
     }
 
     /// Reads a view by which the caller has `needs`, and which contains the revision of `selection`.
     async fn read_keys<T>(
-        &self,
+        self,
         needs: Needs,
         (selection, consistency): (KeySelection, Consistency),
         time_left: Duration,
         query: impl FnOnce(&State, &Grants) -> Result<T, KeyRejection>,
     ) -> Result<WithHeader<T>, Error> {
-        let deadline = self.shared.deadline(time_left);
+        let deadline = self.registry.shared.deadline(time_left);
         if let KeySelection::At(revision) = selection {
             let reached = Consistency::AtLeast { epoch: None, revision };
-            self.shared.reader.read(reached, &deadline).await?;
+            self.registry.shared.reader.read(reached, &deadline).await?;
         }
-        let (view, grants) = self.authorize_read(needs, consistency, &deadline).await?;
+        let (view, grants) = self.registry.authorize_read(needs, consistency, &deadline).await?;
         let value = query(&view.state, &grants).map_err(Rejection::from)?;
-        let header = self.header(&view);
+        let header = self.registry.header(&view);
         Ok(WithHeader { header, value })
     }
 }

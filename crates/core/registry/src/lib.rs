@@ -47,6 +47,7 @@ mod timeline;
 mod types;
 mod watches;
 
+pub use access::requests::AccessRequests;
 pub use access::{
     ALIASES_KEY, ALIASES_MAX, AccessPolicy, AdminToken, AuditEvent, AuditLog, AuditRecord, AuditStatus, Caller,
     CallerKey, CallerLabel, Credential, InvalidAdminToken, RefusedCaller, RefusedCallerList, RequestSource, aliases,
@@ -54,6 +55,10 @@ pub use access::{
     requests::{AccessStatus, ListedToken},
 };
 pub use batch::{BatchOutcomes, Done};
+pub use catalog::mirrors::MirrorRequests;
+pub use catalog::operator::OperatorRequests;
+pub use catalog::reads::CatalogReads;
+pub use catalog::writes::CatalogWrites;
 pub use catalog::{
     available::{AvailableInstances, ServiceState, ServiceVersion},
     feed::{ChangedService, ServiceFeed},
@@ -67,23 +72,28 @@ pub use catalog::{
     service_metrics::{ServiceMetrics, ServiceMetricsPage},
 };
 pub use error::Error;
+pub use keys::KeyRequests;
 pub use keys::{
     KeyPage, KeyStoreStatus,
     consul::{Evaluation, ReadableKeys},
 };
 pub use limits::Limits;
+pub use liveness::leases::LeaseRequests;
 pub use liveness::{
     BoxIo, Dial, InstanceClient, InvalidCertificates, LeaseStatus, LeaseTiming, ProbeClient, ProbeConfig, ProbePolicy,
     Trust, leases::CHECK_TIMER_OWNER, parse_networks,
 };
+pub use lookups::counting::LookupRequests;
 pub use lookups::{
     Watching,
     caller_list::{CallerPage, NameSource, ServiceCaller},
 };
+pub use membership::requests::MemberRequests;
 pub use membership::{
     MemberVersion,
     requests::{MemberProgress, UpgradeStatus},
 };
+pub use propagation::requests::PropagationRequests;
 pub use propagation::{Cache, Laggard, LaggingSession, OrderlyStop, Propagation};
 pub use quorate_consensus::{
     Measurements, Member, MemberInfo, MemberList, MemberOutcome, MemberRequest, MemberRole, Problem, ProblemKind, Role,
@@ -95,6 +105,7 @@ pub use quorate_tls::TlsMode;
 pub use quorate_watch::{
     Awaited, CatalogChange, ChangeBatch, ProxyClient, ProxySession, ProxyStatus, Waiter, WrittenScope, lower_case,
 };
+pub use quotas::QuotaRequests;
 pub use quotas::{ReadableQuota, ReadableUsage, TokenCount, UsageReport};
 pub use readiness::Preparation;
 pub use registry::{Parts, Registry};
@@ -106,8 +117,10 @@ pub use status::{
     zones::ZoneSurvival,
 };
 pub use tasks::{LongPolls, StillRunning, TaskFailure, TaskPolicy, Tasks};
+pub use timeline::requests::TimelineRequests;
 pub use timeline::{
     Chart, ChartPoint, ChartQuery, EventCursor, EventPage, EventQuery, EventRange, ListedEvent, Moment, PastInstances,
 };
 pub use types::*;
+pub use watches::requests::WatchRequests;
 pub use watches::{KeyWatch, KeyWatchUpdate, LoadChange, LoadChanges, WatchStream, WatchUpdate, Watcher};

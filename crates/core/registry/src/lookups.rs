@@ -1,7 +1,7 @@
 //! Counts which callers look up which services, in the memory of this member.
 
 pub(crate) mod caller_list;
-mod counting;
+pub(crate) mod counting;
 mod pages;
 mod permits;
 #[cfg(test)]

@@ -116,7 +116,10 @@ impl Membership {
             let result = if leader == self.own_id() {
                 self.change_as_leader(&request, author, deadline).await
             } else {
-                self.consensus.request_change(leader, &request, author, time_left).await
+                self.consensus
+                    .membership()
+                    .request_change(leader, &request, author, time_left)
+                    .await
             };
             match attempts.on_result(result) {
                 NextStep::Retry(next) => hint = next,
@@ -136,7 +139,7 @@ impl Membership {
             let listed = if leader == self.own_id() {
                 self.list_as_leader()
             } else {
-                self.consensus.request_list(leader, time_left).await
+                self.consensus.membership().request_list(leader, time_left).await
             };
             match listed {
                 Ok(list) => return Ok(list),
@@ -152,13 +155,17 @@ impl Membership {
             return Err(status.leader);
         }
         for member in &mut status.members {
-            member.free_disk_bytes = self.consensus.disk_space(member.id).and_then(|space| space.free_bytes);
+            member.free_disk_bytes = self
+                .consensus
+                .monitoring()
+                .disk_space(member.id)
+                .and_then(|space| space.free_bytes);
         }
         Ok(MemberList {
             members: status.members,
             last_log: status.last_log,
-            is_changing: self.consensus.is_joint(),
-            snapshot_percentages: self.consensus.snapshot_percentages(),
+            is_changing: self.consensus.membership().is_joint(),
+            snapshot_percentages: self.consensus.monitoring().snapshot_percentages(),
         })
     }
 

@@ -15,7 +15,7 @@ mod client_bound;
 mod contacts;
 mod local_progress;
 mod progress;
-mod requests;
+pub(crate) mod requests;
 mod service;
 #[cfg(test)]
 mod tests;
@@ -128,7 +128,7 @@ impl PropagationPeers for Consensus {
         self.status()
             .members
             .iter()
-            .map(|it| (it.id, self.hears(it.id)))
+            .map(|it| (it.id, self.monitoring().hears(it.id)))
             .collect()
     }
 

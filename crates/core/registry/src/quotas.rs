@@ -76,34 +76,54 @@ pub struct TokenCount {
     pub limit: u64,
 }
 
-// === impl CallerRegistry ===
+// === impl QuotaRequests ===
+
+/// The requests about quotas and usage.
+#[derive(Debug, Clone, Copy)]
+pub struct QuotaRequests<'a> {
+    pub(crate) registry: &'a CallerRegistry,
+}
 
 impl CallerRegistry {
+    /// The requests about quotas and usage.
+    pub fn quotas(&self) -> QuotaRequests<'_> {
+        QuotaRequests { registry: self }
+    }
+}
+
+impl QuotaRequests<'_> {
     /// Replaces the quota of a pattern. Without limits, removes it.
     pub async fn set_quota(
-        &self,
+        self,
         pattern: KeyPattern,
         limits: QuotaLimits,
         time_left: Duration,
     ) -> Result<WithHeader<QuotaOutcome>, Error> {
-        let (command, deadline) = (Command::SetQuota(pattern, limits), self.shared.deadline(time_left));
+        let (command, deadline) = (
+            Command::SetQuota(pattern, limits),
+            self.registry.shared.deadline(time_left),
+        );
         let expected = |outcome: Outcome| {
             let Outcome::QuotaSet(outcome) = outcome else {
                 return None;
             };
             Some(outcome)
         };
-        self.write(&command, Retry::NotIdempotent, &deadline, expected).await
+        self.registry
+            .write(&command, Retry::NotIdempotent, &deadline, expected)
+            .await
     }
 
     /// Returns a view from which the usage can be computed on another thread.
     pub async fn usage(
-        &self,
+        self,
         consistency: Consistency,
         time_left: Duration,
     ) -> Result<WithHeader<ReadableUsage>, Error> {
-        let query = |state: &State, grants: &Grants| ReadableUsage::new(state, grants, self.caller.token_id());
-        self.read(Permission::Token, consistency, time_left, query).await
+        let query = |state: &State, grants: &Grants| ReadableUsage::new(state, grants, self.registry.caller.token_id());
+        self.registry
+            .read(Permission::Token, consistency, time_left, query)
+            .await
     }
 }
 

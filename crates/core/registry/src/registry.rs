@@ -265,7 +265,7 @@ fn start_propagation(
 
 fn start_leader_failover(consensus: Consensus, tasks: &Tasks) {
     tasks.spawn("leader-failover", TaskPolicy::Essential, async move {
-        consensus.run_leader_failover().await;
+        consensus.succession().run_leader_failover().await;
         // If raft stops, other tasks report it.
         std::future::pending::<()>().await;
     });

@@ -6,12 +6,10 @@
 
 mod proposer;
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use quorate_consensus::{Applied, ProposeError};
-use quorate_model::{MemberId, Revision};
-use quorate_state::{FanOut, Limit, Outcome, Rejection};
+use quorate_model::MemberId;
+use quorate_state::{Limit, Outcome, Rejection};
 
 use crate::{
     Error, Tasks, backoff::LEADER_RETRY, consensus_api::ConsensusApi, deadline::Deadline, isolation::reachable_leader,

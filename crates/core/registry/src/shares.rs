@@ -158,7 +158,8 @@ impl Share {
     /// The caller towards which this part counts.
     pub fn caller(&self) -> CallerKey {
         self.caller
-    }}
+    }
+}
 
 impl Drop for Share {
     fn drop(&mut self) {

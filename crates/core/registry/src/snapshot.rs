@@ -15,6 +15,7 @@ use tokio::{
     time::timeout,
 };
 
+use crate::MemberRequests;
 use crate::{CallerRegistry, Error, Header, TaskPolicy, WithHeader, deadline::Deadline, route::Retry};
 
 /// Pieces that are created in advance: enough to keep a connection busy.
@@ -40,34 +41,39 @@ pub struct SnapshotStream {
     for_keys: Option<KeyPermission>,
 }
 
-// === impl CallerRegistry ===
+// === impl MemberRequests ===
 
-impl CallerRegistry {
+impl MemberRequests<'_> {
     /// Streams the state at a time after the call, in the format of snapshot files.
     #[boxed]
     pub async fn save_snapshot(&self, time_left: Duration) -> Result<WithHeader<SnapshotStream>, Error> {
-        let deadline = self.shared.deadline(time_left);
+        let deadline = self.registry.shared.deadline(time_left);
         for permission in PERMISSIONS {
-            self.authorize_read(permission, Consistency::Stale, &deadline).await?;
+            self.registry
+                .authorize_read(permission, Consistency::Stale, &deadline)
+                .await?;
         }
-        let permit = Arc::clone(&self.shared.snapshot_permits).try_acquire_owned();
+        let permit = Arc::clone(&self.registry.shared.snapshot_permits).try_acquire_owned();
         let permit = permit.map_err(|_| self.too_many_streams())?;
         let (capture, mut header) = self.capture(&deadline).await?;
-        let (state, token) = (capture.state(), self.caller.token_id());
+        let (state, token) = (capture.state(), self.registry.caller.token_id());
         let is_backup_token = token.is_some_and(|id| state.access().backup_tokens().contains(&id));
         let for_keys = (!is_backup_token && may_have_secrets(state)).then_some(KeyPermission::All(KeyAction::Read));
         if let Some(permission) = for_keys.clone() {
-            self.authorize_read(permission, Consistency::Stale, &deadline).await?;
+            self.registry
+                .authorize_read(permission, Consistency::Stale, &deadline)
+                .await?;
         }
         header.revision = capture.state().revision();
         header.staleness = None;
         let (sender, pieces) = mpsc::channel(PIECES_AHEAD);
         let sending = send(capture.into_pieces(), sender, permit);
-        self.shared
+        self.registry
+            .shared
             .tasks
             .spawn("save-snapshot", TaskPolicy::Expendable, sending);
         let value = SnapshotStream {
-            caller: self.clone(),
+            caller: self.registry.clone(),
             pieces,
             ended: false,
             for_keys,
@@ -78,33 +84,38 @@ impl CallerRegistry {
     /// Records that the caller has just stored a snapshot. The end of a stream does not show that.
     #[boxed]
     pub async fn record_backup(&self, time_left: Duration) -> Result<Header, Error> {
-        let deadline = self.shared.deadline(time_left);
+        let deadline = self.registry.shared.deadline(time_left);
         for permission in PERMISSIONS {
-            self.authorize_read(permission, Consistency::Stale, &deadline).await?;
+            self.registry
+                .authorize_read(permission, Consistency::Stale, &deadline)
+                .await?;
         }
-        self.check_level(FeatureLevel::BACKUP_TIME, &deadline).await?;
-        let command = Command::RecordUse(RecordedUse::Backup(self.shared.clock.wall_ms())).encode();
+        self.registry.check_level(FeatureLevel::BACKUP_TIME, &deadline).await?;
+        let command = Command::RecordUse(RecordedUse::Backup(self.registry.shared.clock.wall_ms())).encode();
         let command = command.map_err(|error| Error::Internal {
             problem: error.to_string(),
         })?;
-        self.shared
+        self.registry
+            .shared
             .route
             .propose(command.into(), Retry::Idempotent, &deadline)
             .await?;
-        Ok(self.header(&self.shared.reader.current_view()))
+        Ok(self.registry.header(&self.registry.shared.reader.current_view()))
     }
 
     /// Captures the state after a linearizable barrier, with its header.
-    async fn capture(&self, deadline: &Deadline) -> Result<(Capture, Header), Error> {
-        let reader = &self.shared.reader;
+    async fn capture(self, deadline: &Deadline) -> Result<(Capture, Header), Error> {
+        let reader = &self.registry.shared.reader;
         let view = reader.read(Consistency::Linearizable, deadline).await?;
-        let capture = deadline.wait_for(self.shared.consensus.capture()).await?;
+        let capture = deadline
+            .wait_for(self.registry.shared.consensus.compaction().capture())
+            .await?;
         let capture = capture.map_err(|Stopping| Error::stopping())?;
-        Ok((capture, self.header(&view)))
+        Ok((capture, self.registry.header(&view)))
     }
 
-    fn too_many_streams(&self) -> Error {
-        let limits = &self.shared.limits;
+    fn too_many_streams(self) -> Error {
+        let limits = &self.registry.shared.limits;
         Error::Overloaded {
             what: format!("{} snapshot streams", limits.snapshot_streams_max),
             retry_after: limits.snapshot_retry_after,

@@ -166,7 +166,6 @@ impl ScriptedConsensus {
         self.shared.silent.lock().push(SilentMember { label, silent_for });
     }
 
-
     pub(crate) fn slow_down_disk(&self) {
         *self.shared.is_outpaced.lock() = true;
     }

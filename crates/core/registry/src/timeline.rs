@@ -4,7 +4,7 @@ mod chart;
 pub(crate) mod fill;
 mod list;
 mod page;
-mod requests;
+pub(crate) mod requests;
 mod rewind;
 #[cfg(test)]
 mod tests;

@@ -6,7 +6,7 @@ mod cut_off;
 mod keys;
 mod loads;
 mod pending;
-mod requests;
+pub(crate) mod requests;
 #[cfg(test)]
 mod tests;
 mod topic_shares;
@@ -193,7 +193,11 @@ impl WatchStream {
             local.client_bound().add(client_bounds::MIRROR);
         }
         let client = self.session.watcher().client.as_ref();
-        let watching = self.access.caller().count_watch(scope, version.as_ref(), client);
+        let watching = self
+            .access
+            .caller()
+            .lookups()
+            .count_watch(scope, version.as_ref(), client);
         self.watching.insert(id, (watching, topic));
         if let Some(watched) = load_target {
             self.loads.add(id, watched);

@@ -115,8 +115,7 @@ impl Access {
         let Authorization { rules, sender, .. } = authorization;
         let is_outdated = rules.is_some_and(|revision| revision < self.enforcement.narrowed_at);
         let is_incomplete = rules.is_none() || (sender.is_none() && level >= old_rules::SENDERS);
-        let is_unchecked =
-            is_incomplete && self.is_enforced() && !is_of_member();
+        let is_unchecked = is_incomplete && self.is_enforced() && !is_of_member();
         if is_outdated || is_unchecked {
             return Err(Rejection::AccessNarrowed);
         }

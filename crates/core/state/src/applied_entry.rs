@@ -1,6 +1,6 @@
 //! What a log entry has done, for the timeline. All members get the same values for a revision.
 
-use std::{collections::BTreeMap, fmt, net::IpAddr, pin::Pin, sync::Arc};
+use std::{collections::BTreeMap, fmt, pin::Pin, sync::Arc};
 
 use quorate_model::{
     Changes, InstanceKey, Leadership, LeaseId, MemberAddress, MemberId, MemberName, Override, Revision, ServiceKey,
@@ -81,8 +81,6 @@ pub struct AppliedEntry {
     /// Present if the entry changes the membership.
     pub members: Option<Box<MembersChange>>,
 }
-
-
 
 /// A change of a key, without its value.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -51,9 +51,7 @@ use quorate_model::{
 use crate::{Command, Event, Mutation, MutationOutcome, Outcome, Rejection, Sender, State};
 
 use grant_lease::Guarding;
-pub(crate) use keys::{
-    LeaseEnd, end_failed_sessions, end_lease as end_strict_lease,
-};
+pub(crate) use keys::{LeaseEnd, end_failed_sessions, end_lease as end_strict_lease};
 
 /// Outcome of a command, with all its changes of the catalog, the overrides and the guards.
 pub(crate) type Applied = Result<(Outcome, Vec<Event>), Rejection>;

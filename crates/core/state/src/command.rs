@@ -2,19 +2,16 @@
 
 mod properties;
 
-use bytes::Bytes;
 use quorate_model::{
     AnyOverrideTarget, CheckName, CheckOutput, ClusterId, Epoch, ExpiresAfter, FeatureLevel, Generation, GuardScope,
     GuardTime, Incarnation, InstanceKey, InvalidValue, JoinNonce, Leadership, LeaseId, LeaseTtl, MemberId,
-    MinAvailable, OverrideSpec, Owner, RecordedMirror, RemoveAfter, RequestKey, Revision, Role, RoleName, ServiceKey, SettingsPatch,
-    Token, TokenId, Verdict,
-    envelope::{self, DecodeError, EncodeError, Kind},
+    MinAvailable, OverrideSpec, Owner, RecordedMirror, RemoveAfter, RequestKey, Revision, Role, RoleName, ServiceKey,
+    SettingsPatch, Token, TokenId, Verdict,
+    envelope::DecodeError,
     keys::{KeyPattern, LockDelay, StoreSize},
 };
 
-use crate::{
-    AtomicBatch, Authorization, ConsulCommand, CopyWrite, FanOut, KeyWrite, LeaseGrant, Mutation, QuotaLimits, Verbs,
-};
+use crate::{AtomicBatch, ConsulCommand, CopyWrite, KeyWrite, LeaseGrant, Mutation, QuotaLimits, Verbs};
 
 pub use properties::{CommandProperties, Requirement};
 
@@ -302,11 +299,4 @@ impl Command {
         };
         Some(verbs)
     }
-
-
-
-
-
-
-
 }

@@ -1,13 +1,8 @@
 //! The objects that count towards the token that created them.
 
-use imbl::OrdMap;
-use quorate_model::{
-    AnyOverrideTarget, GuardScope, Instance, NamespaceName, OriginName, ServiceKey, TokenId, old_rules,
-    prepared_query::QueryId,
-};
+use quorate_model::{AnyOverrideTarget, GuardScope, NamespaceName, OriginName, ServiceKey, prepared_query::QueryId};
 
 use crate::Counted;
-
 
 /// An object that counts towards the token that created it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -5,7 +5,6 @@
 //! New variants are only added at the end of an enum. Tests compare the bytes with golden files. All fields are
 //! primitive or types of this module.
 
-mod encoding;
 mod access;
 mod atomic;
 mod author;
@@ -13,6 +12,7 @@ mod check;
 mod command;
 mod consul;
 mod copies;
+mod encoding;
 mod failed_probes;
 mod governance;
 mod guard;
@@ -34,16 +34,9 @@ mod value;
 pub(crate) use access::SenderV1;
 pub(crate) use atomic::batch_digest;
 pub use author::AuthorV1;
-pub(crate) use command::CommandV1;
 pub(crate) use failed_probes::request_digest;
 pub(crate) use keys::{key_objects, transaction_digest};
-pub(crate) use mutation::{item_len, mutation_digest};
 pub(crate) use object::{Object, ObjectV1, is_extended, object_hash, object_len};
-pub(crate) use outcome::OutcomeV1;
 
 /// Schema number of all formats in this module.
 pub(crate) const SCHEMA: u8 = 1;
-
-
-
-

@@ -23,9 +23,6 @@
 //! - Only a write of its origin, or the expiry of its lease, changes a copy. Copies never count towards guards.
 //! - Everything that depends on time uses the log time, which never decreases.
 
-mod created;
-mod query_write;
-mod guard_counts;
 mod access;
 mod apply;
 mod atomic;
@@ -34,11 +31,13 @@ mod changes;
 mod check_deadlines;
 mod command;
 mod consul;
+mod created;
 mod effective_states;
 mod event;
 mod failed_probes;
 mod format;
 mod governance;
+mod guard_counts;
 mod guards;
 mod keys;
 mod largest_holder;
@@ -50,6 +49,7 @@ mod outcome;
 mod overrides;
 mod position;
 mod probers;
+mod query_write;
 mod quotas;
 mod rejection;
 mod retained_drains;
@@ -88,6 +88,7 @@ pub use origins::{CopyWrite, CopyWriter, OriginCopies};
 pub use outcome::{Effect, ItemOutcome, LeasesEnded, MutationOutcome, Outcome, RegistrationChange};
 pub use position::{Cluster, EntryPosition};
 pub use probers::Probers;
+pub use query_write::QueryWrite;
 pub use quorate_model::{InstancePatch, StateHash, Takeover};
 pub use quotas::{
     PatternIndex, QUOTAS_MAX, Quota, QuotaLimits, QuotaOutcome, QuotaRejection, Resource, Usage, part_matches,
@@ -96,7 +97,6 @@ pub use rejection::{FanOut, Limit, Rejection};
 pub use service_changes::ServiceChange;
 pub use spelling::matching as in_any_case;
 pub use state::{NamedUsage, Queries, State};
-pub use query_write::QueryWrite;
 #[doc(hidden)]
 pub use teams::Teams;
 pub use token_shares::{Counted, TokenUsage};

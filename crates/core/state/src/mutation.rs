@@ -149,6 +149,4 @@ impl Mutation {
             | Self::ReportCheck { .. } => false,
         }
     }
-
-
 }

@@ -1,15 +1,10 @@
 //! Outcomes: the results of commands.
 
-use bytes::Bytes;
 use quorate_model::{
-    FeatureLevel, Generation, InvalidValue, LeaseId, LeaseTtl, MemberId, MinAvailable, RemoveAfter, Revision,
-    ServiceSettings,
-    envelope::{self, DecodeError, EncodeError, Kind},
+    FeatureLevel, Generation, LeaseId, LeaseTtl, MemberId, MinAvailable, RemoveAfter, Revision, ServiceSettings,
 };
 
-use crate::{
-    QuotaOutcome, Rejection, TransactionOutcome, VerbOutcome,
-};
+use crate::{QuotaOutcome, Rejection, TransactionOutcome, VerbOutcome};
 
 /// Result of a command.
 ///
@@ -220,7 +215,6 @@ pub enum Effect {
     /// The state was already as requested.
     Unchanged,
 }
-
 
 /// The result of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

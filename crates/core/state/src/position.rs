@@ -23,4 +23,3 @@ pub struct Cluster {
     /// Offset between log indexes and revisions.
     pub base: Revision,
 }
-

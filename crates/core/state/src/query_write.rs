@@ -1,12 +1,9 @@
 //! The command that changes a prepared query.
 
-use std::{ops::Bound, sync::Arc};
-use imbl::OrdMap;
 use quorate_model::{
-    AnyPermission, Permission, Revision, ServiceAction, old_rules,
-    prepared_query::{QueryDefinition, QueryId, QueryName, StoredQuery},
+    AnyPermission, Permission, Revision, ServiceAction,
+    prepared_query::{QueryDefinition, QueryId, QueryName},
 };
-
 
 /// Creates, replaces or deletes a query. A query that has the definition already meets all conditions.
 #[derive(Debug, Clone, PartialEq, Eq)]

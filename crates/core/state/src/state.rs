@@ -1,15 +1,14 @@
 //! The replicated state, and how log entries change it.
 
-mod key_history;
-mod lease_tokens;
-mod token_shares;
 mod claims;
 mod cost;
 mod creators;
 mod failed_probes;
 mod fan_out;
 mod governance;
+mod key_history;
 mod keys;
+mod lease_tokens;
 mod objects;
 mod observed;
 mod queries;
@@ -18,6 +17,7 @@ mod recorded_uses;
 mod recoveries;
 mod restore;
 mod retained_drains;
+mod token_shares;
 mod traffic;
 mod unreported;
 mod views;
@@ -65,7 +65,6 @@ const RESTORE_GAP: u64 = 1 << 32;
 
 /// A command with its author, or the reason why it is not applied.
 type Decoded = Result<(Command, Author), Rejection>;
-
 
 /// The whole replicated state.
 ///

@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, OnceLock};
 
-use quorate_model::keys::KeyVersion;
 use bytes::Bytes;
+use quorate_model::keys::KeyVersion;
 use quorate_model::{Epoch, GuardChange, GuardNotice, InstanceChange, InstanceKey, ResolvedInstance, Revision};
 
 use crate::counters::Counters;
@@ -242,4 +242,3 @@ impl Item {
 pub(crate) fn key_changes_len(changes: &[KeyVersion]) -> usize {
     changes.iter().map(KeyVersion::size).sum()
 }
-

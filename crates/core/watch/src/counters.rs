@@ -4,7 +4,6 @@ use std::sync::atomic::AtomicUsize;
 
 use quorate_model::{Counter, Revision};
 
-
 /// The state of the hub, for operators.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct HubStatus {

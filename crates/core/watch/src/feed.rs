@@ -6,7 +6,12 @@ use parking_lot::{Mutex, MutexGuard};
 use quorate_model::{Changes, Epoch, Revision, keys::KeyVersion};
 use tokio::sync::Notify;
 
-use crate::{Limits, backlog::Backlog, batch::{change_len, key_changes_len}, resets};
+use crate::{
+    Limits,
+    backlog::Backlog,
+    batch::{change_len, key_changes_len},
+    resets,
+};
 
 /// How much larger than the history the queue may be, in bytes. The hub drops queued changes as soon as it has sorted
 /// them, and changes of new instances take more memory than those in the history.

@@ -26,11 +26,11 @@ use crate::{
     proxies::Proxies,
     ring::{EntryChanges, Ring},
     session::{Session, Watcher},
-    watch_session::WatchSession,
     state_snapshot::WAITING_LEN_MAX,
     subscription::{DeliveryProgress, Subscription},
     topic::{Subscribers, Topic},
     topics::Topics,
+    watch_session::WatchSession,
     written::WatchedScope,
 };
 

@@ -78,7 +78,6 @@ struct History {
     len_max: usize,
 }
 
-
 impl KeyWatches {
     pub(crate) fn new(limits: Limits) -> Self {
         Self {

@@ -16,8 +16,6 @@
 //! - A change is encoded at most once in each format, and evaluated at most once by each distinct filter.
 //! - Nothing waits for a watcher.
 
-mod snapshot_request;
-mod watch_session;
 mod backlog;
 mod batch;
 mod counters;
@@ -33,6 +31,7 @@ mod resets;
 mod ring;
 mod selection;
 mod session;
+mod snapshot_request;
 mod state_snapshot;
 mod subscription;
 #[cfg(test)]
@@ -40,6 +39,7 @@ mod tests;
 mod topic;
 mod topics;
 mod unlisted;
+mod watch_session;
 mod written;
 
 pub use batch::{Batch, Format, Item, MessageChunks};
@@ -53,7 +53,7 @@ pub use keys::{Awaited, KeyPart, KeySession, KeyTarget, KeyUpdate, Waiter};
 pub use limits::Limits;
 pub use proxies::{ProxyAccess, ProxyClient, ProxySession, ProxyStatus, lower_case};
 pub use session::{AckBeyondSent, Watcher};
-pub use watch_session::{SessionUpdate, WatchSession};
 pub use snapshot_request::SnapshotRequest;
 pub use state_snapshot::{SnapshotPart, StateSnapshot};
+pub use watch_session::{SessionUpdate, WatchSession};
 pub use written::WrittenScope;

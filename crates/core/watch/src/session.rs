@@ -1,21 +1,13 @@
 //! The client of a stream, and the part of its session that other tasks use to wake it.
 
 use std::{
-    collections::BTreeMap,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::atomic::{AtomicBool, Ordering},
     time::Duration,
 };
 
 use parking_lot::{Mutex, MutexGuard};
-use quorate_model::{
-    Epoch, Owner, ReadableServices, ResetReason, ResumePoint, Revision, SessionId, SubscriptionId, VisibleTarget,
-    client_bounds,
-};
+use quorate_model::{Owner, ReadableServices, Revision, SessionId, SubscriptionId, client_bounds};
 use tokio::sync::Notify;
-
 
 /// The client of a stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,8 +41,6 @@ struct Dirty {
     /// The subscription that was polled last. The search continues after it.
     last_polled: Option<SubscriptionId>,
 }
-
-
 
 /// The acknowledged revision has not been sent yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -140,4 +130,3 @@ impl Session {
         self.dirty.lock()
     }
 }
-

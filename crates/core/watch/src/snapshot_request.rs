@@ -6,7 +6,6 @@ use quorate_model::{Epoch, Revision, VisibleTarget};
 
 use crate::{StateSnapshot, counters::Counters, topic::Topic};
 
-
 /// The permission to send the whole state to a subscription.
 #[derive(Debug)]
 pub struct SnapshotRequest {

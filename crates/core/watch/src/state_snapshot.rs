@@ -4,7 +4,7 @@
 use std::sync::{Arc, OnceLock, atomic::Ordering};
 
 use bytes::Bytes;
-use quorate_model::{Epoch, ResolvedInstance, Revision, VisibleTarget};
+use quorate_model::{Epoch, ResolvedInstance, Revision};
 
 use crate::counters::Counters;
 
@@ -41,7 +41,6 @@ pub struct SnapshotPart {
     /// The number of instances.
     pub instances: usize,
 }
-
 
 // === impl StateSnapshot ===
 

@@ -1,28 +1,16 @@
 //! A stream of a watching client, with its subscriptions.
 
-use std::{
-    collections::BTreeMap,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
-use parking_lot::{Mutex, MutexGuard};
-use quorate_model::{
-    Epoch, Owner, ReadableServices, ResetReason, ResumePoint, Revision, SessionId, SubscriptionId, VisibleTarget,
-    client_bounds,
-};
-use tokio::sync::Notify;
 use crate::{
-    session::{AckBeyondSent, Session, Watcher},
     batch::{Batch, Format, Item},
     hub::{Hub, SubscribeError},
+    session::{AckBeyondSent, Session, Watcher},
     snapshot_request::SnapshotRequest,
     subscription::{DeliveryProgress, Subscription},
     topic::BATCHES_PER_PULL_MAX,
 };
-
+use parking_lot::{Mutex, MutexGuard};
+use quorate_model::{Epoch, ReadableServices, ResetReason, ResumePoint, Revision, SubscriptionId, VisibleTarget};
+use std::{collections::BTreeMap, sync::Arc};
 
 /// A stream of a watching client. Dropping it without [`WatchSession::close`] means that the client has disconnected.
 #[derive(Debug)]

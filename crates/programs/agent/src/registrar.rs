@@ -3,13 +3,13 @@
 //! Each pass compares the services and the results of their checks with the records of earlier writes, and writes the
 //! differences. A failed write changes no record, so the next pass repeats it.
 
-mod refusals;
 mod adoption;
 mod denial;
 mod earlier_owners;
 mod former_leases;
 mod leases;
 mod outdated;
+mod refusals;
 mod registration;
 mod requests;
 mod revival;
@@ -18,7 +18,6 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     future::pending,
     mem,
-    ops::Range,
     sync::Arc,
     time::Duration,
 };
@@ -27,7 +26,7 @@ use futures::{StreamExt as _, future::join_all, stream};
 use quorate_client::{Client, Error, LeaseOptions, Reason, Write};
 use quorate_model::{
     Address, Availability, CheckName, CheckOutput, Consistency, Generation, Health, InstanceKey, LeaseId, Liveness,
-    Owner, Propagate, ResolvedInstance, Verdict,
+    Propagate, ResolvedInstance, Verdict,
 };
 use quorate_prober::ProbeClient;
 use tokio::{
@@ -38,8 +37,10 @@ use tokio::{
 
 use self::{
     adoption::Purpose,
-    earlier_owners::ObservedLease,
-    leases::{History, Leases},
+    denial::Denials,
+    earlier_owners::Owners,
+    leases::Leases,
+    refusals::{Refusals, is_limit, is_refusal},
 };
 pub(crate) use self::{earlier_owners::EarlierOwner, leases::Seeds, requests::READS_MAX};
 use crate::{
@@ -53,7 +54,6 @@ const PASS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The least time between passes. Results that change within it share a request.
 const PASS_PAUSE: Duration = Duration::from_millis(50);
-
 
 type Catalogs = watch::Receiver<Arc<Catalog>>;
 
@@ -115,10 +115,6 @@ enum Origin {
     /// The instance was found on a lease. It gets results even before it is registered again.
     Adopted,
 }
-
-
-
-
 
 fn start_renewals(client: &Client, leases: &Arc<Leases>) -> JoinSet<()> {
     let mut renewals = JoinSet::new();
@@ -457,7 +453,6 @@ impl Registrar {
     fn ttl(&self) -> Duration {
         self.leases.ttl().into()
     }
-
 }
 
 // === impl Record ===

@@ -8,7 +8,7 @@ use std::{
 use http::request::Parts;
 use quorate_consul_mapping::attributes::SERVICES;
 use quorate_gateway::{ReadBody, accepts_gzip};
-use quorate_model::{Consistency, Incarnation, InstanceKey, Permission, ReadableServices, ServiceAction};
+use quorate_model::{Consistency, Incarnation, InstanceKey, Permission, ServiceAction};
 use quorate_registry::{CallerRegistry, Header, ReadableCatalog, WithHeader};
 use rand::{Rng as _, RngExt as _};
 use serde::Serialize;
@@ -18,7 +18,7 @@ use crate::{
     mapping::{
         members::{self, Member},
         ttl,
-        view::{Scope, View, service_key},
+        view::{Scope, View},
     },
     refusal::Refusal,
     request::{

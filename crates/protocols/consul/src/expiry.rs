@@ -74,6 +74,7 @@ async fn perform(shared: &Shared, registry: &CallerRegistry, key: InstanceKey) -
     match action {
         Action::Deregister => {
             if registry
+                .writes()
                 .deregister(key.clone(), Some(generation), None, TIMEOUT)
                 .await?
                 .value
@@ -89,6 +90,7 @@ async fn perform(shared: &Shared, registry: &CallerRegistry, key: InstanceKey) -
             if let Some((check, state)) = found {
                 let result = (Verdict::Critical, CheckOutput::expired(state.output.as_str()));
                 registry
+                    .writes()
                     .report_check(key, Some(generation), check.name.clone(), result, TIMEOUT)
                     .await?;
             }

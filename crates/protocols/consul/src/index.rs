@@ -12,11 +12,7 @@ mod topics;
 use std::mem;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    pin::pin,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::Arc,
     time::Duration,
 };
 
@@ -25,9 +21,7 @@ use quorate_consul_mapping::{
     attributes::{self, Attributes, NODES, SERVICES, ServiceId},
     names,
 };
-use quorate_model::{
-    Clock, InstanceKey, OriginName, ReadableServices, ResolvedInstance, Resync, Revision, ServiceKey, WatchScope,
-};
+use quorate_model::{Clock, InstanceKey, OriginName, ResolvedInstance, Revision, ServiceKey};
 use quorate_registry::{
     CatalogChange, CatalogFollower, ChangeBatch, Preparation, ReadableCatalog, Registry, ServiceChanges, ServiceFeed,
 };

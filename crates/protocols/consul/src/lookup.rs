@@ -13,7 +13,7 @@ use quorate_consul_mapping::{
 use quorate_model::{Address, CheckName, InstanceKey, Port, ResolvedInstance};
 
 use crate::{
-    call::{Call, Needs},
+    call::Call,
     index::{Entries, Table},
     mapping::{checks, view::View},
     refusal::Refusal,

@@ -54,6 +54,7 @@ pub(crate) async fn create(call: Arc<Call>) -> Result<Response, Refusal> {
     };
     let time_left = call.admitted.next_step();
     call.registry()
+        .operator()
         .write_query(id, Some(definition), Some(Revision::ZERO), time_left)
         .await?;
     Reply::json(&call, &json!({"ID": id.to_string()}))?.send(&call)
@@ -79,9 +80,8 @@ async fn parse_body(call: &Arc<Call>) -> Result<QueryDefinition, Refusal> {
 async fn change(call: &Call, definition: Option<QueryDefinition>) -> Result<(), Refusal> {
     call.check_scope()?;
     let id: QueryId = call.argument.parse()?;
-    let written = call
-        .registry()
-        .write_query(id, definition, None, call.admitted.next_step());
+    let operator = call.registry().operator();
+    let written = operator.write_query(id, definition, None, call.admitted.next_step());
     let missing = || Refusal::internal(format!("Cannot modify non-existent prepared query: '{id}'"));
     written.await?.value.map(drop).ok_or_else(missing)
 }
@@ -190,8 +190,8 @@ fn execute(call: &Call, view: &View, query: &Query, mut others: Json) -> Result<
     };
     let (own, keys) = (&*call.shared.datacenter, services(view, query));
     for key in &keys {
-        call.registry().count_lookup(key, None);
-        call.registry().record_cached(key, Cache::CONSUL);
+        call.registry().lookups().count_lookup(key, None);
+        call.registry().propagation().record_cached(key, Cache::CONSUL);
     }
     let all = keys.iter().flat_map(|key| view.0.instances(key));
     let mut selected = query.select(all, own, |key| view.0.referenced_instance(key));

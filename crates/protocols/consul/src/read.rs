@@ -116,19 +116,23 @@ fn is_filtered(call: &Call, view: &View, topic: &Topic) -> bool {
 /// Counts the client among the callers of a service, or among the readers of all checks.
 fn count_lookup(call: &Call, topic: &Topic) -> Option<Vec<Watching>> {
     if *topic == Topic::All {
-        call.registry().count_reader(&SERVICES);
+        call.registry().lookups().count_reader(&SERVICES);
     }
     let is_of_service = matches!(topic, Topic::Service(_) | Topic::Health(_));
     let service = is_of_service.then(|| service_key(&call.argument))??;
-    Some(call.registry().count_in_any_case(&service, None))
+    Some(call.registry().lookups().count_in_any_case(&service, None))
 }
 
 /// Lets writes wait for the cache of a client that polls.
 fn record_cached(call: &Call, topic: &Topic) {
     if *topic == Topic::All {
-        call.registry().record_cached_namespace(&SERVICES, Cache::CONSUL);
+        call.registry()
+            .propagation()
+            .record_cached_namespace(&SERVICES, Cache::CONSUL);
     } else if let (Topic::Service(_) | Topic::Health(_), Some(service)) = (topic, service_key(&call.argument)) {
-        call.registry().record_cached_in_any_case(&service, Cache::CONSUL);
+        call.registry()
+            .propagation()
+            .record_cached_in_any_case(&service, Cache::CONSUL);
     }
 }
 

@@ -5,7 +5,7 @@
 
 use std::{
     cell::LazyCell,
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::HashMap,
     hash::Hash,
     io,
     net::IpAddr,
@@ -18,8 +18,6 @@ use std::{
 
 use futures::{StreamExt as _, stream};
 use parking_lot::{Mutex, MutexGuard};
-use quorate_model::Address;
-use quorate_registry::{CallerRegistry, ReadableCatalog, domain_name::Selection};
 use tokio::{
     sync::{Semaphore, mpsc, watch},
     time::{Instant, timeout_at},
@@ -92,7 +90,6 @@ pub struct Hosts {
     kept_age_max: Duration,
 }
 
-
 /// A name in the cache.
 #[derive(Debug)]
 struct Host {
@@ -145,7 +142,6 @@ impl Hosts {
         };
         (hosts, HostLookups(lookups))
     }
-
 
     /// A clone that returns the last addresses of a name for a while after its lookups have begun to fail.
     pub(crate) fn keeping_addresses(&self) -> Self {

@@ -3,7 +3,6 @@
 //! The gateway admits each query. The records of a service are encoded once, and used until it changes. There is no
 //! recursion: other names are refused.
 
-mod service_hosts;
 mod directory;
 mod forwarder;
 mod hosts;
@@ -15,15 +14,16 @@ mod records;
 mod remote_waits;
 mod resolver;
 mod server;
+mod service_hosts;
 mod settings;
 mod tcp;
 mod templates;
 
 pub use hosts::{HostLookups, Hosts};
-pub use service_hosts::ServiceHosts;
 pub use peers::serve_peers;
 pub use resolver::{QUERY, REVERSE_QUERY};
 pub use server::{Datagram, Dns, Parts, answer_datagrams};
+pub use service_hosts::ServiceHosts;
 pub use settings::{Settings, TimesToLive};
 pub use tcp::serve_tcp;
 

@@ -7,7 +7,6 @@ use hickory_proto::{
     rr::{Name, RecordType},
     serialize::binary::{BinDecodable as _, BinDecoder},
 };
-use quorate_model::Address;
 
 use super::{QUERY_LEN_MAX, records::Records};
 
@@ -302,7 +301,6 @@ mod tests {
         let (_, extended) = response(&query(Some(1_232)), Transport::Udp, 1);
         assert!(extended.edns.unwrap().flags().dnssec_ok);
     }
-
 
     #[test]
     fn long_response_is_shortened_and_has_the_truncation_flag_only_over_udp() {

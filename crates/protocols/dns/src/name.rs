@@ -181,7 +181,6 @@ pub(crate) fn is_end_of_address(name: &str) -> bool {
     name.split('.').count() < size_of::<Ipv4Addr>() && name.split('.').all(|label| label.parse::<u8>().is_ok())
 }
 
-
 /// The address with these digits.
 fn address(digits: &str) -> Option<IpAddr> {
     let is_hexadecimal = digits.bytes().all(|digit| digit.is_ascii_hexdigit());

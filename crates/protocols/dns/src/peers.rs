@@ -9,10 +9,9 @@ use quorate_registry::{DnsQueries, DnsQuery};
 use rand::rngs::StdRng;
 
 use crate::{
-    Hosts, QUERY, Settings, TimesToLive,
+    CONCURRENT_QUERIES, Hosts, QUERY, Settings, TimesToLive,
     message::{Request, Transport},
     resolver::{Resolver, TIMEOUT, failure},
-    CONCURRENT_QUERIES,
 };
 
 /// Each combination of settings has a resolver with its own caches. Usually, all members have the same settings.

@@ -9,7 +9,6 @@ use std::{
     },
 };
 
-use hickory_proto::rr::RecordType;
 use quorate_consul_mapping::{
     attributes::{self, Attributes, ServiceId, WEIGHT_UNIT},
     copies,

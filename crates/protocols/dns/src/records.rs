@@ -5,14 +5,12 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash},
     net::IpAddr,
     ops::Range,
-    sync::OnceLock,
 };
 
 use hickory_proto::rr::RecordType;
-use quorate_model::{Address, ServiceKey};
+use quorate_model::Address;
 use rand::{Rng, seq::SliceRandom as _};
 
 use super::{
@@ -286,7 +284,7 @@ fn scaled(weight: u64, weight_max: u64) -> u16 {
 #[cfg(test)]
 mod tests {
     use hickory_proto::{
-        op::{Edns, Message, MessageType, OpCode, Query},
+        op::{Message, MessageType, OpCode, Query},
         rr::{Name, RData},
     };
     use rand::{SeedableRng as _, rngs::StdRng};
@@ -348,7 +346,6 @@ mod tests {
         assert_eq!(addresses(RecordType::ANY, &all), ["10.0.0.1", "2001:db8::1"]);
         assert_eq!(addresses(RecordType::A, &all[..1]), ["10.0.0.2"]);
     }
-
 
     #[test]
     fn name_has_one_alias_that_is_not_cached() {

@@ -2,12 +2,7 @@
 
 mod lookups;
 
-use std::{
-    collections::BTreeSet,
-    net::{IpAddr, SocketAddr},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
 
 use hickory_proto::{
     op::ResponseCode,
@@ -15,17 +10,14 @@ use hickory_proto::{
 };
 use parking_lot::{Mutex, MutexGuard};
 use quorate_consul_mapping::{attributes, queries};
-use quorate_gateway::{
-    Call, Class, ClientConnection, Credentials, Effect, Error, Gateway, Operation, Protocol, Reason, Requirement,
-    ResponseCache,
-};
+use quorate_gateway::{Call, Class, Effect, Error, Operation, Protocol, Reason, Requirement, ResponseCache};
 use quorate_model::{Address, Consistency, NamespaceName, Permission, Revision, ServiceAction, ServiceKey};
-use quorate_registry::{CallerKey, CallerRegistry, ReadableCatalog, domain_name::Selection};
+use quorate_registry::{CallerRegistry, ReadableCatalog, domain_name::Selection};
 use rand::{
     Rng as _, SeedableRng as _,
     rngs::{SmallRng, StdRng},
 };
-use tokio::{sync::OwnedMutexGuard, time::Instant};
+use tokio::time::Instant;
 
 use self::lookups::{count_lookups, record_cached, services_of};
 use super::{

@@ -21,7 +21,6 @@ use crate::{
     resolver::{Resolver, TIMEOUT, failure},
 };
 
-
 /// The parts of the front end that come from the node.
 #[derive(Debug)]
 pub struct Parts {

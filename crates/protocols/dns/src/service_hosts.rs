@@ -1,31 +1,17 @@
 //! The addresses of the host names of a service, for xDS.
 
-use std::{
-    cell::LazyCell,
-    collections::{BTreeMap, BTreeSet, HashMap},
-    hash::Hash,
-    io,
-    net::IpAddr,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
-    time::Duration,
-};
-use futures::{StreamExt as _, stream};
-use parking_lot::{Mutex, MutexGuard};
-use quorate_model::Address;
-use quorate_registry::{CallerRegistry, ReadableCatalog, domain_name::Selection};
-use tokio::{
-    sync::{Semaphore, mpsc, watch},
-    time::{Instant, timeout_at},
-};
 use super::{
+    hosts::Hosts,
     name::{self, Domain, Subject},
     reader::{Endpoint, LONG_BUDGET, Reader},
-    hosts::Hosts,
 };
-
+use quorate_model::Address;
+use quorate_registry::{CallerRegistry, ReadableCatalog, domain_name::Selection};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
+use tokio::time::Instant;
 
 /// The addresses of the host names of a service.
 #[derive(Debug)]

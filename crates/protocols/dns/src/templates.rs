@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use quorate_consul_mapping::queries::{CompiledTemplate, Query, has_regexp};
+use quorate_consul_mapping::queries::{CompiledTemplate, Query};
 use quorate_gateway::ResponseCache;
 use quorate_model::{
     Revision,

@@ -3,9 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use imbl::OrdMap;
-use quorate_model::{
-    Instance, InstanceKey, Liveness, NamespaceName, ReadableServices, ResolvedInstance, Revision, ServiceKey,
-};
+use quorate_model::{Instance, InstanceKey, Liveness, ReadableServices, ResolvedInstance, Revision, ServiceKey};
 
 use crate::{
     history::{Action, History},

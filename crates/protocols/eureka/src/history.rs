@@ -1,9 +1,9 @@
 //! The last change of each instance that has changed recently, and the removals of a longer time.
 
-use std::{collections::HashSet, mem, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use imbl::{OrdMap, Vector};
-use quorate_model::{InstanceKey, ReadableServices, ServiceName};
+use quorate_model::InstanceKey;
 
 use crate::catalog::Entry;
 

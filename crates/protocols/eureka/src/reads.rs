@@ -67,7 +67,9 @@ pub(crate) async fn delta(request: &Request<'_>) -> Result<Response, Refusal> {
 pub(crate) async fn vip(request: &Request<'_>, is_secure: bool) -> Result<Response, Refusal> {
     count_lookup(request)?;
     // Any application can have this address.
-    (request.call.registry()).record_cached_namespace(&NamespaceName::default(), Cache::EUREKA);
+    (request.call.registry())
+        .propagation()
+        .record_cached_namespace(&NamespaceName::default(), Cache::EUREKA);
     let vip = names::in_upper_case(&request.arguments.name);
     list(request, Subject::Vip { vip, is_secure }).await
 }
@@ -103,16 +105,20 @@ pub(crate) async fn instance(request: &Request<'_>) -> Result<Response, Refusal>
 fn count_lookup(request: &Request<'_>) -> Result<(), Refusal> {
     let registry = request.call.registry();
     let service = request.service()?;
-    drop(registry.count_in_any_case(&service, None));
-    registry.record_cached_in_any_case(&service, Cache::EUREKA);
+    drop(registry.lookups().count_in_any_case(&service, None));
+    registry
+        .propagation()
+        .record_cached_in_any_case(&service, Cache::EUREKA);
     Ok(())
 }
 
 fn count_reader(request: &Request<'_>) {
     let registry = request.call.registry();
     let namespace = NamespaceName::default();
-    registry.count_reader(&namespace);
-    registry.record_cached_namespace(&namespace, Cache::EUREKA);
+    registry.lookups().count_reader(&namespace);
+    registry
+        .propagation()
+        .record_cached_namespace(&namespace, Cache::EUREKA);
 }
 
 async fn list(request: &Request<'_>, subject: Subject) -> Result<Response, Refusal> {

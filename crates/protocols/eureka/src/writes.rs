@@ -108,7 +108,10 @@ async fn renew(
     let Some((lease, own)) = own.and_then(|own| Some((own.lease()?, own))) else {
         return Ok(None);
     };
-    let renewed = registry.renew_leases(vec![(lease, None)], call.time_left()).await?;
+    let renewed = registry
+        .leases()
+        .renew_leases(vec![(lease, None)], call.time_left())
+        .await?;
     let exists = renewed.value.iter().any(|it| it.renewal != Renewal::Unknown);
     Ok(Attributes::of(&own.instance).filter(|_| exists))
 }
@@ -274,6 +277,7 @@ async fn change(
             operations: mutations.into_iter().map(Operation::Mutate).collect(),
         };
         match registry
+            .writes()
             .write_atomic(batch, call.time_left())
             .await
             .map_err(Refusal::from)

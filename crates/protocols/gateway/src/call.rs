@@ -180,7 +180,7 @@ impl Call {
         if let (true, Requirement::Keys(action)) = (self.0.is_enforced, operation.requirement) {
             self.registry().authorize_keys(action, self.time_left()).await?;
         } else if self.0.is_enforced && operation.requirement == Requirement::Mirror {
-            self.registry().authorize_mirror(self.time_left()).await?;
+            self.registry().mirrors().authorize_mirror(self.time_left()).await?;
         } else if self.0.is_enforced {
             let permission = operation.permission_for_long_body();
             let authorized = self

@@ -206,10 +206,10 @@ impl Gateway {
         };
         let share = self.shared.requests.enter(operation.class, caller).await?;
         if !is_public(operation) {
-            registry.check_access_policy(time_left).await?;
+            registry.access().check_access_policy(time_left).await?;
             let is_plain_text = credentials.connection.is_some_and(|it| !it.is_encrypted());
             if is_plain_text && self.shared.settings.is_tls_optional && operation.protocol != Protocol::Dns {
-                registry.note_plain_text();
+                registry.access().note_plain_text();
             }
         }
         let is_enforced = self.shared.registry.is_access_enforced();

@@ -158,7 +158,7 @@ impl Stream {
             Program::Grpc | Program::RetainingGrpc => client_bounds::GRPC_XDS,
         };
         let client = node.client(&call, variant, session_id.and_then(public_id));
-        let (session, share) = registry.open_proxy(client, bound)?;
+        let (session, share) = registry.watches().open_proxy(client, bound)?;
         let mut checks = interval_at(Instant::now() + CHECK_INTERVAL, CHECK_INTERVAL);
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut stream = Box::new(Self {
@@ -261,7 +261,7 @@ impl Stream {
     }
 
     async fn check_token(&mut self) -> Result<(), Error> {
-        if !self.has_token_in_metadata || !self.call.registry().has_writing_token() {
+        if !self.has_token_in_metadata || !self.call.registry().access().has_writing_token() {
             return Ok(());
         }
         let problem = format!(

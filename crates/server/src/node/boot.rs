@@ -91,7 +91,7 @@ pub(super) async fn boot(
     start_log_retention(consensus.clone(), &tasks.peers);
     // Before the first report to other members, which may give this one a vote.
     let space = super::disk::space::measure(&disk.handle, reserve).await;
-    consensus.report_disk(space.unwrap_or_default());
+    consensus.monitoring().report_disk(space.unwrap_or_default());
     let instances = InstanceClient::new(probing.clone(), consensus.clock());
     let registry = start_registry(&consensus, &connector, &mut *random, probing, process, tasks);
     attach_disk(&disk, &consensus, &registry);
@@ -160,7 +160,7 @@ fn probe_config(config: &Config, dial: Arc<dyn Dial>) -> Result<ProbeConfig, Nod
 
 /// Each applied entry wakes this task, so it belongs on the thread of raft.
 fn start_log_retention(consensus: Consensus, tasks: &Tasks) {
-    let retention = async move { consensus.enforce_log_retention().await };
+    let retention = async move { consensus.compaction().enforce_log_retention().await };
     tasks.spawn("log-keeper", TaskPolicy::Essential, retention);
 }
 

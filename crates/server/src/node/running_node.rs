@@ -125,7 +125,10 @@ impl RunningNode {
             ..
         } = self;
         serving_status.stop();
-        let (drained, ()) = join!(tasks.clients.stop(DRAIN_MAX), consensus.step_down(HANDOVER_MAX));
+        let (drained, ()) = join!(
+            tasks.clients.stop(DRAIN_MAX),
+            consensus.succession().step_down(HANDOVER_MAX)
+        );
         if drained.is_err() {
             tracing::warn!(
                 after_ms = DRAIN_MAX.as_millis(),

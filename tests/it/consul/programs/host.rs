@@ -12,7 +12,7 @@ use std::{
 use quorate_tests::tree;
 use quorate_tests::{Network, ProcessEnvironment, Program, SETTLED_WITHIN};
 
-use crate::{ http::client::HttpApi};
+use crate::http::client::HttpApi;
 
 /// The directories of `target` in which `.ci/long clients` installs programs.
 const INSTALLED: [&str; 5] = ["consul-programs", "nomad", "tofu", "traefik", "vault"];

@@ -1,20 +1,14 @@
 //! Invalid requests of watchers, and a subscription that ends while its state is sent.
 
-use std::time::Duration;
-
 use quorate_client::Write;
-use quorate_model::{Filter, Metadata, Revision, WatchScope, WatchTarget, limits};
+use quorate_model::Metadata;
 use quorate_proto::{
     registry::{self as pb, ResetReason, watch_request, watch_response::Told},
     request::watch::WatchMessage,
 };
-use quorate_tests::{
-    Cluster, READY_WITHIN, SETTLED_WITHIN, ensure, eventually, id, parts, registration, report_figure, service,
-};
-use tokio::{task::JoinSet, time::timeout};
-use tonic::Code;
+use quorate_tests::{Cluster, id, parts, registration, service};
 
-use super::raw_watch::{RawWatch, service_target, subscribe, watch_status};
+use super::raw_watch::{RawWatch, service_target, subscribe};
 use crate::grpc_api::wire;
 
 /// Instances in one batch, each with this amount of metadata.

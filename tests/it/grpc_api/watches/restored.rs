@@ -2,11 +2,7 @@
 
 use quorate_client::{ResetReason, WatchEvent};
 use quorate_model::Filter;
-use quorate_tests::{
-    Cluster, SETTLED_WITHIN, ensure, eventually, id, parts, registration, run, seed, service, watching::record::Cause,
-};
-
-use super::watch_clients::{WatchClients, client_address};
+use quorate_tests::{Cluster, SETTLED_WITHIN, ensure, eventually, id, parts, registration, run, service};
 
 /// Restores a new cluster from the file, at the addresses of the stopped one.
 async fn restore(file: &str, old: &Cluster) -> Cluster {

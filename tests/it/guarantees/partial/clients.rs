@@ -2,13 +2,13 @@
 
 use std::{fmt, time::Duration};
 
-use quorate_tests::tree;
 use hickory_proto::rr::RecordType;
 use quorate_client::{
     Builder, Client, DEADLINE_DEFAULT, EventKind,
     keys::{Lock, LockOptions},
 };
 use quorate_model::{Filter, Metadata, NamespaceName};
+use quorate_tests::tree;
 use quorate_tests::{
     Member, Process, READY_WITHIN, SETTLED_WITHIN, eventually, id, parts, registration, run, run_program, service,
 };

@@ -1,15 +1,12 @@
 //! The longest values and transactions, and more keys than one log entry changes.
 
 use futures::future::join_all;
-use quorate_proto::registry::{
-    self as pb,
-    transact_request::{HistoryDepth, operation::Operation},
-};
+use quorate_proto::registry::{self as pb};
 use quorate_tests::{Cluster, Member, READY_WITHIN, SETTLED_WITHIN};
 
 use crate::keys::calls::{
-    Store, VALUE_LEN_MAX, binary, delete_operation, delete_prefix, get, list, outcome, put_operation, request_key,
-    rollback, start, transaction,
+    Store, VALUE_LEN_MAX, binary, delete_operation, delete_prefix, list, outcome, put_operation, request_key, rollback,
+    start, transaction,
 };
 
 /// Two such values are almost the longest request.

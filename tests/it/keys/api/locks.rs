@@ -1,19 +1,9 @@
 //! Locks and their strict leases over gRPC.
 
-use quorate_proto::registry::{
-    self as pb,
-    RenewalState::{Live, Unknown},
-    transact_request::condition::Requires,
-};
+use quorate_proto::registry::{self as pb, RenewalState::Unknown, transact_request::condition::Requires};
 use quorate_tests::{Cluster, READY_WITHIN, ensure, eventually, run};
 
-use crate::{
-    keys::calls::{
-        LONG_TTL_MS, Store, condition, delete_prefix, get, grant, list, outcome, put, put_operation, rollback, texts,
-        transaction,
-    },
-    security::access::setup::{register, registration},
-};
+use crate::keys::calls::{Store, condition, get, outcome, put_operation, rollback, transaction};
 
 const WAIT_MS_MAX: u64 = 60_000;
 

@@ -2,11 +2,9 @@
 
 use std::time::Duration;
 
-use quorate_tests::{Cluster, Member, ProcessEnvironment, READY_WITHIN, Release, SETTLED_WITHIN};
+use quorate_tests::{Cluster, Member, ProcessEnvironment, Release, SETTLED_WITHIN};
 
-use super::{
-    DETECTION_TIME, SHORT_DELAY, assert_voters_stay, exchanges, join, start, wait_for_spares, wait_for_voters,
-};
+use super::{DETECTION_TIME, assert_voters_stay, exchanges, join, wait_for_spares};
 use crate::upgrades::rolling;
 
 /// A `replace_after` that is longer than a restart on a busy machine.

@@ -6,7 +6,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::setup::{SERVICE, caller, enforce, register, registration};
-use crate::grpc_api::wire::{Api, reason};
+use crate::grpc_api::wire::Api;
 
 /// The service of another caller.
 const OTHER: &str = "orders";

@@ -17,7 +17,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::{Fixture, instance};
+use super::Fixture;
 use crate::{
     consul::{put, put_ok},
     dns::query,

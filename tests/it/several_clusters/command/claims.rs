@@ -1,11 +1,8 @@
 //! Several processes under one name.
 
-use std::time::Duration;
-
 use quorate_model::{CopyChange, InstanceSpec, Origin, Weight};
-use quorate_tests::{Cluster, Loopback, Process, SETTLED_WITHIN, ensure, eventually, id, parts, service};
+use quorate_tests::{Cluster, Loopback, Process, id, parts, service};
 use rustix::process::Signal;
-use tokio::time::sleep;
 
 use super::{instances, metric, origin, pull, register, start, stop, wait_for_instances, wait_for_metric, words};
 

@@ -12,7 +12,7 @@ use super::{
     CONSUL, QUORATE,
     site::{SECRET, Site, findings, names},
 };
-use crate::consul::{self, find_consul, put_ok};
+use crate::consul::{find_consul, put_ok};
 
 const KEYS: u32 = 100_000;
 

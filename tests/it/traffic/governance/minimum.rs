@@ -1,7 +1,6 @@
 //! The minimum of available instances.
 
-use futures::future::join_all;
-use quorate_tests::{Cluster, report_figure};
+use quorate_tests::Cluster;
 use serde_json::json;
 
 use super::{change, register, resolve, run_ok, set_minimum};

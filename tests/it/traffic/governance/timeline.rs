@@ -1,6 +1,6 @@
 //! The timelines of services.
 
-use quorate_tests::{Cluster, Load, READY_WITHIN, SETTLED_WITHIN, ensure, eventually, seed};
+use quorate_tests::{Cluster, READY_WITHIN, SETTLED_WITHIN, ensure, eventually};
 use serde_json::{Value, json};
 
 use super::{change, line, list, register, run_ok};

@@ -1,18 +1,10 @@
 //! Overrides of a version.
 
-use hickory_proto::rr::RecordType;
-use quorate_model::Filter;
-use quorate_tests::{Cluster, READY_WITHIN, ensure, eventually, service};
+use quorate_tests::Cluster;
 use serde_json::json;
 
-use super::{line, list, register, resolve, run_ok, start, texts};
-use crate::{
-    consul,
-    dns::DnsClient,
-    grpc_api::wire,
-    http::client::HttpApi,
-    xds::client::{Ads, ENDPOINTS, node},
-};
+use super::texts;
+use crate::http::client::HttpApi;
 
 #[tokio::test]
 #[ignore = "long: processes"]

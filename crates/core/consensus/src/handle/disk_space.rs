@@ -5,34 +5,34 @@
 
 use quorate_model::MemberId;
 
-use super::Consensus;
+use crate::Monitoring;
 use crate::health::DiskSpace;
 
-impl Consensus {
+impl Monitoring<'_> {
     /// Records the space on the disk of this member. The end of a shortage resumes snapshots.
-    pub fn report_disk(&self, space: DiskSpace) {
-        let before = self.health.set_disk_space(space);
+    pub fn report_disk(self, space: DiskSpace) {
+        let before = self.consensus.health.set_disk_space(space);
         if before.shortage.is_some() && space.shortage.is_none() {
-            self.snapshots.resume();
+            self.consensus.snapshots.resume();
         }
     }
 
     /// The space on the disk of a member; absent without a recent report.
-    pub fn disk_space(&self, member: MemberId) -> Option<DiskSpace> {
-        if member == self.identity.member_id {
-            return Some(self.health.disk_space());
+    pub fn disk_space(self, member: MemberId) -> Option<DiskSpace> {
+        if member == self.consensus.identity.member_id {
+            return Some(self.consensus.health.disk_space());
         }
-        Some(self.health.report_of(member)?.space)
+        Some(self.consensus.health.report_of(member)?.space)
     }
 
     /// Returns why the cluster rejects commands that make the state grow; `None` if it accepts them.
-    pub fn read_only_reason(&self) -> Option<String> {
-        if !self.health.read_only.get() {
+    pub fn read_only_reason(self) -> Option<String> {
+        if !self.consensus.health.read_only.get() {
             return None;
         }
         let topology = self.topology();
         let shortages = topology.short_voters().into_iter();
-        let shortages = shortages.map(|(id, shortage)| format!("member {} {shortage}", self.label(id)));
+        let shortages = shortages.map(|(id, shortage)| format!("member {} {shortage}", self.consensus.label(id)));
         let shortages = shortages.reduce(|all, next| format!("{all}, {next}"))?;
         Some(format!("{shortages}, and the other running voters are no majority"))
     }

@@ -16,33 +16,48 @@ use crate::{
 /// A voter is current if it has the entries that were committed this long ago. It catches up during the transfer.
 const CURRENT_WITHIN: Duration = Duration::from_secs(1);
 
-// === impl Consensus ===
+// === impl Succession ===
+
+/// How the leadership passes from one member to the next.
+#[derive(Debug, Clone, Copy)]
+pub struct Succession<'a> {
+    pub(crate) consensus: &'a Consensus,
+}
 
 impl Consensus {
+    /// How the leadership passes from one member to the next.
+    pub fn succession(&self) -> Succession<'_> {
+        Succession { consensus: self }
+    }
+}
+
+impl Succession<'_> {
     /// Records that an operator has chosen the next leader, which then stays until its links get worse.
-    pub fn note_chosen_leader(&self, chosen: MemberId) {
-        let (term, chosen) = (self.cluster_view().term.get(), Some(chosen));
-        self.health
+    pub fn note_chosen_leader(self, chosen: MemberId) {
+        let (term, chosen) = (self.consensus.cluster_view().term.get(), Some(chosen));
+        self.consensus
+            .health
             .note_hand_over(HandOver { term, chosen, count: 0 }, Instant::now());
     }
 
     /// Sends pings and looks for a better leader whenever this member leads. Never returns.
-    pub(super) async fn lead(&self) {
+    pub(super) async fn lead(self) {
         loop {
-            self.wait_server_metrics(|metrics| metrics.state == ServerState::Leader && metrics.vote.committed)
+            self.consensus
+                .wait_server_metrics(|metrics| metrics.state == ServerState::Leader && metrics.vote.committed)
                 .await;
-            let vote = self.raft.server_metrics().borrow_watched().vote;
+            let vote = self.consensus.raft.server_metrics().borrow_watched().vote;
             tokio::select! {
                 biased;
-                () = self.wait_server_metrics(|now| now.vote != vote || now.state != ServerState::Leader) => {}
+                () = self.consensus.wait_server_metrics(|now| now.vote != vote || now.state != ServerState::Leader) => {}
                 () = self.lead_term(vote) => {}
             }
         }
     }
 
     /// Never returns: the end of the leadership cancels it.
-    async fn lead_term(&self, vote: Vote) {
-        let mut transfers = self.transfers.subscribe();
+    async fn lead_term(self, vote: Vote) {
+        let mut transfers = self.consensus.transfers.subscribe();
         let requested = async {
             let transfer = transfers.wait_for(|transfer| transfer.is_some_and(|(from, _)| from == vote));
             transfer.await.ok()?.map(|(_, to)| to)
@@ -55,20 +70,20 @@ impl Consensus {
             };
             tokio::select! {
                 biased;
-                () = self.wait_for_election(self.timing.election_min) => {}
+                () = self.wait_for_election(self.consensus.timing.election_min) => {}
                 () = self.repeat_transfer(to) => {}
             }
         };
         tokio::select! {
             biased;
             () = transfer_has_failed => {}
-            () = self.send_pings(vote) => {}
+            () = self.consensus.monitoring().send_pings(vote) => {}
         }
         // A transfer ends the heartbeats. Without pings too, the other voters elect a leader as if this member had
         // failed, and do not need the entries that it could not deliver.
         tracing::info!("no successor is known yet: this member falls silent");
-        self.wait_for_election(self.timing.quorum_loss_pause()).await;
-        if !self.is_voting_for_another() {
+        self.wait_for_election(self.consensus.timing.quorum_loss_pause()).await;
+        if !self.consensus.is_voting_for_another() {
             tracing::warn!("no other member has become the leader: this member takes part in elections again");
             self.abdicate(vote).await;
         }
@@ -76,55 +91,78 @@ impl Consensus {
     }
 
     /// A target with a slow disk rejects the transfer until it has synced the last entry. Never returns.
-    async fn repeat_transfer(&self, to: MemberId) {
+    async fn repeat_transfer(self, to: MemberId) {
         loop {
             // If raft has stopped, other tasks report it.
-            let _stopped = self.raft.trigger().transfer_leader(to.get()).await;
-            sleep(self.timing.election_min).await;
+            let _stopped = self.consensus.raft.trigger().transfer_leader(to.get()).await;
+            sleep(self.consensus.timing.election_min).await;
         }
     }
 
     /// Waits for `time`, and for the slow disks that an election needs.
-    async fn wait_for_election(&self, time: Duration) {
+    async fn wait_for_election(self, time: Duration) {
         let mut until = Instant::now() + time;
         while Instant::now() < until {
             sleep(TICK).await;
-            if self.topology().are_disks_busy(self.identity.member_id) {
-                until = Instant::now() + time.max(self.timing.election_max);
+            if self
+                .consensus
+                .monitoring()
+                .topology()
+                .are_disks_busy(self.consensus.identity.member_id)
+            {
+                until = Instant::now() + time.max(self.consensus.timing.election_max);
             }
         }
     }
 
     /// Waits until another voter has been clearly better for long enough.
-    async fn wait_for_successor(&self, term: u64) -> MemberId {
-        let own = self.identity.member_id;
-        let mut timer = HandOverTimer::new(self.topology().fitness(own), Instant::now());
-        let committed = || self.metrics().borrow_watched().local_committed.map(|last| last.index);
+    async fn wait_for_successor(self, term: u64) -> MemberId {
+        let own = self.consensus.identity.member_id;
+        let mut timer = HandOverTimer::new(self.consensus.monitoring().topology().fitness(own), Instant::now());
+        let committed = || {
+            self.consensus
+                .metrics()
+                .borrow_watched()
+                .local_committed
+                .map(|last| last.index)
+        };
         let (mut required, mut next_required) = (committed(), (committed(), Instant::now()));
         loop {
             sleep_to_tick(TICK).await;
-            let (topology, last, now) = (self.topology(), self.health.hand_over(), Instant::now());
+            let (topology, last, now) = (
+                self.consensus.monitoring().topology(),
+                self.consensus.health.hand_over(),
+                Instant::now(),
+            );
             if now - next_required.1 >= CURRENT_WITHIN {
                 (required, next_required) = (next_required.0, (committed(), now));
             }
             let is_current = |id: MemberId| {
-                let matched = self.member(id).and_then(|member| member.matched);
-                matched.is_some_and(|index| Some(index.get()) >= required) && !self.acked_positions.has_lost(id.get())
+                let matched = self.consensus.member(id).and_then(|member| member.matched);
+                matched.is_some_and(|index| Some(index.get()) >= required)
+                    && !self.consensus.acked_positions.has_lost(id.get())
             };
             let is_chosen = last.is_some_and(|(last, _)| last.chosen == Some(own) && last.term == term - 1);
             let is_accepted = timer.is_unchanged(topology.fitness(own)) && is_chosen;
             let successor = choose_successor(&topology, own, is_current);
             let successor = successor.filter(|successor| !is_accepted || successor.reason == Reason::CommitStalled);
             let chosen = None;
-            let note = |count| self.health.note_hand_over(HandOver { term, chosen, count }, now);
+            let note = |count| {
+                self.consensus
+                    .health
+                    .note_hand_over(HandOver { term, chosen, count }, now)
+            };
             match timer.decide(successor, last, now) {
                 Decision::Stay => {}
                 Decision::ResetPause => note(0),
                 Decision::HandOver(successor) => {
                     note(last.map_or(1, |(last, _)| last.count.saturating_add(1)));
-                    let (to, label) = (successor.id, self.label(successor.id));
+                    let (to, label) = (successor.id, self.consensus.label(successor.id));
                     tracing::warn!(%to, name = label.name(), "handing over leadership: {}", successor.reason);
-                    self.health.causes.note_end(term, successor.reason.cause().into());
+                    self.consensus
+                        .health
+                        .causes
+                        .note_end(term, successor.reason.cause().into());
                     return to;
                 }
             }
@@ -134,12 +172,12 @@ impl Consensus {
     /// Ends a leadership whose transfer has failed, which openraft would neither resume nor end.
     ///
     /// The member enters the next term without a vote: no member has the id 0, and each candidate ranks above it.
-    async fn abdicate(&self, vote: Vote) {
+    async fn abdicate(self, vote: Vote) {
         let request = VoteRequest {
             vote: Vote::new(vote.leader_id.term + 1, 0),
-            last_log_id: self.raft.data_metrics().borrow_watched().last_log,
+            last_log_id: self.consensus.raft.data_metrics().borrow_watched().last_log,
             leadership_transfer: true,
         };
-        let _stopped = self.raft.vote(request).await;
+        let _stopped = self.consensus.raft.vote(request).await;
     }
 }

@@ -17,7 +17,8 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{Consensus, ServerMetrics, member_id};
+use super::{ServerMetrics, member_id};
+use crate::Succession;
 use crate::{
     network::BoxIo,
     runtime::NodeRuntime,
@@ -37,61 +38,70 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// failure a moment later. It is random, so that candidates which start at the same moment do not collide again.
 const ELECTION_DELAY_MS: std::ops::RangeInclusive<u64> = 10..=60;
 
-// === impl Consensus ===
+// === impl Succession ===
 
-impl Consensus {
+impl Succession<'_> {
     /// Observes links, disks and the leader, and has a failed or sick leader replaced. Returns when raft has stopped.
     #[boxed]
     pub async fn run_leader_failover(&self) {
         tokio::select! {
-            () = self.test_links() => {}
-            () = self.monitor() => {}
-            () = self.log_problems() => {}
+            () = self.consensus.monitoring().test_links() => {}
+            () = self.consensus.monitoring().monitor() => {}
+            () = self.consensus.monitoring().log_problems() => {}
             () = self.lead() => {}
             _stopped = self.watch_leaders() => {}
         }
     }
 
-    async fn watch_leaders(&self) -> Result<(), Fatal<TypeConfig>> {
+    async fn watch_leaders(self) -> Result<(), Fatal<TypeConfig>> {
         let follows = |metrics: &ServerMetrics| metrics.vote.committed && metrics.vote.leader_id.node_id != metrics.id;
-        let (silence_max, step) = (self.timing.silence_max(), self.timing.ping_interval());
+        let (silence_max, step) = (
+            self.consensus.timing.silence_max(),
+            self.consensus.timing.ping_interval(),
+        );
         loop {
-            self.wait_server_metrics(follows).await;
-            let vote = self.raft.server_metrics().borrow_watched().vote;
-            let Some(leader) = member_id(Some(vote.leader_id.node_id)).and_then(|leader| self.member(leader)) else {
+            self.consensus.wait_server_metrics(follows).await;
+            let vote = self.consensus.raft.server_metrics().borrow_watched().vote;
+            let Some(leader) = member_id(Some(vote.leader_id.node_id)).and_then(|leader| self.consensus.member(leader))
+            else {
                 // The leader becomes known as a member with the next update of the metrics.
-                sleep(self.timing.heartbeat).await;
+                sleep(self.consensus.timing.heartbeat).await;
                 continue;
             };
             let replacing = async {
                 let failure = tokio::select! {
                     () = self.wait_process_ended(&leader) => {
-                        self.health.causes.note_end(vote.leader_id.term, LeaderCause::ProcessEnded.into());
+                        self.consensus.health.causes.note_end(vote.leader_id.term, LeaderCause::ProcessEnded.into());
                         "the process of the leader has ended"
                     }
-                    () = self.leader_contact.wait_silent(vote.leader_id, silence_max, step) => "the leader is silent",
+                    () = self.consensus.leader_contact.wait_silent(vote.leader_id, silence_max, step) => "the leader is silent",
                 };
                 tracing::info!(leader = %leader.id, name = leader.label().name(), "{failure}: starting a pre-vote");
                 self.replace_leader(vote).await
             };
             tokio::select! {
                 biased;
-                () = self.wait_server_metrics(|metrics| metrics.vote != vote) => {}
+                () = self.consensus.wait_server_metrics(|metrics| metrics.vote != vote) => {}
                 replaced = replacing => replaced?,
             }
         }
     }
 
     /// Waits until the process of `member` has ended. It must have been reachable before.
-    async fn wait_process_ended(&self, member: &Member) {
+    async fn wait_process_ended(self, member: &Member) {
         let (mut was_reachable, mut backoff) = (false, Backoff::new(RETRY_MIN, RETRY_MAX));
-        let mut address = self.address_in_use(member);
+        let mut address = self.consensus.membership().address_in_use(member);
         loop {
-            let in_use = self.address_in_use(member);
+            let in_use = self.consensus.membership().address_in_use(member);
             if address != in_use {
                 (address, was_reachable) = (in_use, false);
             }
-            let connecting = self.peer_channels.locator().connector_to_any().connect(address.clone());
+            let connecting = self
+                .consensus
+                .peer_channels
+                .locator()
+                .connector_to_any()
+                .connect(address.clone());
             match timeout(CONNECT_TIMEOUT, connecting).await {
                 Ok(Ok(connection)) => {
                     was_reachable = true;
@@ -115,23 +125,27 @@ impl Consensus {
 
     /// Releases the leader with this vote, and starts pre-votes until an election has begun, the leader is heard from
     /// again, or the election timeout has passed, after which raft does the same.
-    async fn replace_leader(&self, vote: Vote) -> Result<(), Fatal<TypeConfig>> {
+    async fn replace_leader(self, vote: Vote) -> Result<(), Fatal<TypeConfig>> {
         // Ends the lease of the leader in openraft, as a leader does when it transfers its leadership. The target is
         // not this member, because a target starts an election that ignores the leases of the other members.
         let release = TransferLeaderRequest::new(vote, vote.leader_id.node_id, None);
-        self.leader_contact.presume_dead(vote.leader_id);
-        let _released = self.raft.handle_transfer_leader(release).await?;
-        let until = Instant::now() + self.timing.election_max;
-        while Instant::now() < until && !self.leader_has_returned() {
+        self.consensus.leader_contact.presume_dead(vote.leader_id);
+        let _released = self.consensus.raft.handle_transfer_leader(release).await?;
+        let until = Instant::now() + self.consensus.timing.election_max;
+        while Instant::now() < until && !self.consensus.leader_has_returned() {
             // Another pre-vote would abort a running election. The metrics show a new vote only after its sync.
-            if self.read_raft_state(move |state| *state.vote_ref() != vote).await? {
+            if self
+                .consensus
+                .read_raft_state(move |state| *state.vote_ref() != vote)
+                .await?
+            {
                 break;
             }
-            let response = self.contacts.next_response();
-            if !self.health.abstains.get() {
-                self.raft.trigger().elect(true).await?;
+            let response = self.consensus.contacts.next_response();
+            if !self.consensus.health.abstains.get() {
+                self.consensus.raft.trigger().elect(true).await?;
             }
-            let _in_time = timeout(self.timing.election_min, response).await;
+            let _in_time = timeout(self.consensus.timing.election_min, response).await;
             let delay = Duration::from_millis(NodeRuntime::thread_rng().random_range(ELECTION_DELAY_MS));
             sleep(delay).await;
         }

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use quorate_model::MemberId;
 use tokio::time::timeout;
 
-use super::Consensus;
+use crate::Monitoring;
 use crate::health::{LinkState, SLOW_SYNC, Topology};
 
 /// The health of a member.
@@ -32,19 +32,19 @@ pub enum MemberHealth {
     Down,
 }
 
-impl Consensus {
+impl Monitoring<'_> {
     /// Whether the entries that this member has appended so far become durable in time.
-    pub async fn flushes_log_within(&self, time_left: Duration) -> bool {
-        matches!(timeout(time_left, self.log.flush()).await, Ok(Ok(())))
+    pub async fn flushes_log_within(self, time_left: Duration) -> bool {
+        matches!(timeout(time_left, self.consensus.log.flush()).await, Ok(Ok(())))
     }
 
     /// Returns the health of all members, for the leader. A report is recent for `silence_max`.
-    pub fn member_health(&self, silence_max: Duration) -> BTreeMap<MemberId, MemberHealth> {
-        let (mut topology, waits) = (self.topology(), self.health.replication_waits());
+    pub fn member_health(self, silence_max: Duration) -> BTreeMap<MemberId, MemberHealth> {
+        let (mut topology, waits) = (self.topology(), self.consensus.health.replication_waits());
         topology.reports.retain(|_, report| report.age <= silence_max);
-        let members = self.status().members.into_iter().map(|member| {
+        let members = self.consensus.status().members.into_iter().map(|member| {
             let is_stalled = waits.get(&member.id).is_some_and(|wait| *wait > silence_max);
-            let health = health_of(&topology, self.identity.member_id, member.id);
+            let health = health_of(&topology, self.consensus.identity.member_id, member.id);
             let is_usable = matches!(health, MemberHealth::Healthy | MemberHealth::LossyLink);
             if is_usable && is_stalled {
                 (member.id, MemberHealth::Stalled)

@@ -72,10 +72,28 @@ struct Plan {
     retain: bool,
 }
 
+/// The members of the cluster, their addresses and their changes.
+#[derive(Debug, Clone, Copy)]
+pub struct MemberChanges<'a> {
+    pub(crate) consensus: &'a Consensus,
+}
+
 impl Consensus {
+    /// The members of the cluster, their addresses and their changes.
+    pub fn membership(&self) -> MemberChanges<'_> {
+        MemberChanges { consensus: self }
+    }
+
+    /// Returns the heartbeat interval and the election timeouts.
+    pub fn timing(&self) -> Timing {
+        self.timing
+    }
+}
+
+impl<'a> MemberChanges<'a> {
     /// Names the author of the next membership changes and transfers. The caller makes one change at a time.
-    pub fn attribute_to(&self, author: Author) -> Attribution<'_> {
-        self.health.causes.attribute_to(author)
+    pub fn attribute_to(self, author: Author) -> Attribution<'a> {
+        self.consensus.health.causes.attribute_to(author)
     }
 
     /// Adds a learner, without waiting until it has caught up.
@@ -87,8 +105,8 @@ impl Consensus {
         time_left: Duration,
     ) -> Result<(), MembershipError> {
         // Its silence counts from now on.
-        self.contacts().note(id.get());
-        membership_result(timeout(time_left, self.raft().add_learner(id.get(), info, false)).await)
+        self.consensus.contacts().note(id.get());
+        membership_result(timeout(time_left, self.consensus.raft().add_learner(id.get(), info, false)).await)
     }
 
     /// Changes the membership, unless it has changed since this member last read it.
@@ -102,7 +120,10 @@ impl Consensus {
         let unchanged = Precondition::LastMembershipLogId {
             last_membership_log_id: based_on,
         };
-        let changing = self.raft().change_membership_if(plan.change, plan.retain, [unchanged]);
+        let changing = self
+            .consensus
+            .raft()
+            .change_membership_if(plan.change, plan.retain, [unchanged]);
         let result = membership_result(timeout(time_left, changing).await);
         result.map_err(|error| check_partial_change(error, based_on == self.membership_log_id()))
     }
@@ -116,7 +137,7 @@ impl Consensus {
         time_left: Duration,
     ) -> Result<(), MembershipError> {
         let (change, unchanged) = {
-            let metrics = self.metrics();
+            let metrics = self.consensus.metrics();
             let metrics = metrics.borrow_watched();
             if !is_current(judged, &metrics) {
                 return Err(MembershipError::InProgress);
@@ -132,21 +153,21 @@ impl Consensus {
             ];
             (plan_exchange(stored.membership(), exchange), unchanged)
         };
-        let _attribution = self.health.causes.attribute_to(exchange.cause);
-        let changing = self.raft().change_membership_if(change, true, unchanged);
+        let _attribution = self.consensus.health.causes.attribute_to(exchange.cause);
+        let changing = self.consensus.raft().change_membership_if(change, true, unchanged);
         membership_result(timeout(time_left, changing).await)
     }
 
     /// Records new addresses or names of members in one membership change, unless the membership has changed since this
     /// member last read it. `update` must keep the target role.
     pub async fn update_members<T>(
-        &self,
+        self,
         values: &BTreeMap<MemberId, T>,
         update: fn(&mut MemberInfo, &T),
         time_left: Duration,
     ) -> Result<(), MembershipError> {
         let (based_on, change) = {
-            let metrics = self.metrics();
+            let metrics = self.consensus.metrics();
             let metrics = metrics.borrow_watched();
             let stored = &metrics.membership_config;
             (*stored.log_id(), with_updates(stored.membership(), values, update))
@@ -154,33 +175,28 @@ impl Consensus {
         let unchanged = Precondition::LastMembershipLogId {
             last_membership_log_id: based_on,
         };
-        let changing = self.raft().change_membership_if(change, true, [unchanged]);
+        let changing = self.consensus.raft().change_membership_if(change, true, [unchanged]);
         membership_result(timeout(time_left, changing).await)
     }
 
-    /// Returns the heartbeat interval and the election timeouts.
-    pub fn timing(&self) -> Timing {
-        self.timing
-    }
-
     /// Whether the membership is a joint configuration: a change is not finished.
-    pub fn is_joint(&self) -> bool {
-        let metrics = self.metrics();
+    pub fn is_joint(self) -> bool {
+        let metrics = self.consensus.metrics();
         let metrics = metrics.borrow_watched();
         metrics.membership_config.membership().get_joint_config().len() > 1
     }
 
     /// Whether the unfinished change removes this member. It may not receive the entry that finishes the change.
-    pub fn is_leaving(&self) -> bool {
-        let metrics = self.metrics();
+    pub fn is_leaving(self) -> bool {
+        let metrics = self.consensus.metrics();
         let metrics = metrics.borrow_watched();
         departing_voters(metrics.membership_config.membership()).contains(&metrics.id)
     }
 
     /// Returns the members of the last membership if it is committed. An allocated member id that is not among them
     /// belongs to a removed member.
-    pub fn committed_members(&self) -> Option<Vec<MemberId>> {
-        let metrics = self.metrics();
+    pub fn committed_members(self) -> Option<Vec<MemberId>> {
+        let metrics = self.consensus.metrics();
         let metrics = metrics.borrow_watched();
         let stored = &metrics.membership_config;
         let since = stored.log_id().as_ref()?;
@@ -190,14 +206,14 @@ impl Consensus {
     }
 
     /// Returns the log id of the effective membership.
-    fn membership_log_id(&self) -> Option<LogId> {
-        let metrics = self.metrics();
+    fn membership_log_id(self) -> Option<LogId> {
+        let metrics = self.consensus.metrics();
         let metrics = metrics.borrow_watched();
         *metrics.membership_config.log_id()
     }
 
-    fn plan(&self, change: MembershipChange) -> (Option<LogId>, Plan) {
-        let metrics = self.metrics();
+    fn plan(self, change: MembershipChange) -> (Option<LogId>, Plan) {
+        let metrics = self.consensus.metrics();
         let metrics = metrics.borrow_watched();
         let stored = &metrics.membership_config;
         (*stored.log_id(), plan(stored.membership(), change))

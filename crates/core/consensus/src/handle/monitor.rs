@@ -1,17 +1,11 @@
 //! Observes the disk and the commits of this member, and draws the conclusions from the reports of all members.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use openraft::{ServerState, async_runtime::WatchReceiver as _, raft::AppendEntriesRequest};
 use quorate_model::MemberId;
 use quorate_storage::Log;
-use tokio::{
-    sync::watch,
-    time::{Instant, sleep, sleep_until},
-};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{Consensus, campaigns::Campaigns, heartbeats::quorum_silence};
 use crate::{
@@ -50,22 +44,39 @@ struct DiskMonitor {
     test_pause: Duration,
 }
 
-// === impl Consensus ===
+// === impl Monitoring ===
+
+/// The health of this member, of the others, and of the links between them.
+#[derive(Debug, Clone, Copy)]
+pub struct Monitoring<'a> {
+    pub(crate) consensus: &'a Consensus,
+}
 
 impl Consensus {
+    /// The health of this member, of the others, and of the links between them.
+    pub fn monitoring(&self) -> Monitoring<'_> {
+        Monitoring { consensus: self }
+    }
+}
+
+impl Monitoring<'_> {
     /// Returns the faults of members, links and disks that this member knows.
-    pub fn problems(&self) -> Vec<Problem> {
+    pub fn problems(self) -> Vec<Problem> {
         let mut topology = self.topology();
-        let own = self.identity.member_id;
+        let own = self.consensus.identity.member_id;
         // An election may have ended since the last tick.
         topology.reports.entry(own).or_default().leader = self.active_leader();
         let diagnosis = Diagnosis {
             own,
-            members: &self.status().members,
+            members: &self.consensus.status().members,
             topology: &topology,
-            replication_waits: self.health.replication_waits(),
-            wrong_clocks: self.wall_clock().wrong_clocks(),
-            running_within: self.timing.link_timeout().saturating_sub(self.timing.link_interval()),
+            replication_waits: self.consensus.health.replication_waits(),
+            wrong_clocks: self.consensus.wall_clock().wrong_clocks(),
+            running_within: self
+                .consensus
+                .timing
+                .link_timeout()
+                .saturating_sub(self.consensus.timing.link_interval()),
         };
         let mut problems = diagnosis.problems();
         let leads = self.active_leader().is_some_and(|leader| leader.node_id == own.get());
@@ -84,7 +95,7 @@ impl Consensus {
     }
 
     /// Returns for each healthy member the healthy members to which it has a good link, including itself.
-    pub fn healthy_links(&self) -> BTreeMap<MemberId, Vec<MemberId>> {
+    pub fn healthy_links(self) -> BTreeMap<MemberId, Vec<MemberId>> {
         let (topology, mut faults) = (self.topology(), self.problems());
         faults.retain(|it| {
             matches!(
@@ -103,108 +114,123 @@ impl Consensus {
     }
 
     /// Returns how much of each snapshot that it is sending this member has sent, by receiver.
-    pub fn snapshot_percentages(&self) -> BTreeMap<MemberId, u32> {
-        self.health.snapshot_transfers.percentages()
+    pub fn snapshot_percentages(self) -> BTreeMap<MemberId, u32> {
+        self.consensus.health.snapshot_transfers.percentages()
     }
 
     /// Whether this member cannot work with a leader, so that clients should use another member.
-    pub fn is_isolated(&self) -> bool {
-        self.health.isolated.get()
+    pub fn is_isolated(self) -> bool {
+        self.consensus.health.isolated.get()
     }
 
     /// Whether this member is isolated, or has yet to draw its conclusion from a report of the leader. After a restart,
     /// the leader reports the link as down until its next test.
-    pub fn may_be_isolated(&self) -> bool {
-        let leader = self.leader();
-        let is_tested = leader.and_then(|id| self.health.with_link(id, |link| link.is_tested()));
-        is_tested == Some(false) || self.topology().is_isolated(self.identity.member_id, leader) || self.is_isolated()
+    pub fn may_be_isolated(self) -> bool {
+        let leader = self.consensus.leader();
+        let is_tested = leader.and_then(|id| self.consensus.health.with_link(id, |link| link.is_tested()));
+        is_tested == Some(false)
+            || self.topology().is_isolated(self.consensus.identity.member_id, leader)
+            || self.is_isolated()
     }
 
     /// Returns the reachable voters that work with a quorum, the best first. Empty while this member leads.
-    pub fn peers_with_quorum(&self) -> Vec<MemberId> {
-        self.topology().peers_with_quorum(self.identity.member_id)
+    pub fn peers_with_quorum(self) -> Vec<MemberId> {
+        self.topology().peers_with_quorum(self.consensus.identity.member_id)
     }
 
     /// Whether the disk of this member is slow, while the disks of a majority are fast.
-    pub fn is_outpaced(&self) -> bool {
-        self.topology().fitness(self.identity.member_id).is_outpaced()
+    pub fn is_outpaced(self) -> bool {
+        self.topology().fitness(self.consensus.identity.member_id).is_outpaced()
     }
 
     /// Whether this member has heard from `member` within the last seconds, directly or through another member.
-    pub fn hears(&self, member: MemberId) -> bool {
-        member == self.identity.member_id || self.health.report_of(member).is_some()
+    pub fn hears(self, member: MemberId) -> bool {
+        member == self.consensus.identity.member_id || self.consensus.health.report_of(member).is_some()
     }
 
     /// The time since the last entry of earlier leaders, by the median clock of the voters. Absent in a new or restored
     /// cluster.
-    pub fn since_earlier_leaders(&self) -> Option<Duration> {
-        self.wall_clock().since_earlier_leaders()
+    pub fn since_earlier_leaders(self) -> Option<Duration> {
+        self.consensus.wall_clock().since_earlier_leaders()
     }
 
     /// Whether messages of any length pass between this member and `member`, in both directions.
-    pub fn is_linked_with(&self, member: MemberId) -> bool {
-        self.topology().link(self.identity.member_id, member) <= LinkState::EstablishedOnly
+    pub fn is_linked_with(self, member: MemberId) -> bool {
+        self.topology().link(self.consensus.identity.member_id, member) <= LinkState::EstablishedOnly
     }
 
     /// Whether another member leads, and short requests reach it. Even an isolated member can then pass renewals on.
-    pub fn can_call_leader(&self) -> bool {
+    pub fn can_call_leader(self) -> bool {
         let link = self
+            .consensus
             .leader()
-            .and_then(|id| self.health.with_link(id, |link| link.state()));
+            .and_then(|id| self.consensus.health.with_link(id, |link| link.state()));
         link.is_some_and(|state| state != LinkState::Down)
     }
 
     /// Returns the shortest time within which requests of a majority of the voters have arrived at this member. Absent
     /// while this member is isolated.
-    pub fn reached_by_majority_within(&self) -> Option<Duration> {
-        let within = self.health.called_by_majority_within(&self.voter_sets());
+    pub fn reached_by_majority_within(self) -> Option<Duration> {
+        let within = self
+            .consensus
+            .health
+            .called_by_majority_within(&self.consensus.voter_sets());
         within.filter(|_| !self.is_isolated())
     }
 
     /// Whether requests of a majority of the voters keep arriving at this member. Each voter sends its next request
     /// after a round trip at the latest, and a round trip is shorter than the minimum election timeout.
-    pub fn is_reached_by_majority(&self) -> bool {
-        let limit = self.timing.election_min.max(2 * self.timing.link_interval()) + TICK;
+    pub fn is_reached_by_majority(self) -> bool {
+        let limit = self
+            .consensus
+            .timing
+            .election_min
+            .max(2 * self.consensus.timing.link_interval())
+            + TICK;
         self.reached_by_majority_within().is_some_and(|time| time < limit)
     }
 
     /// Whether a sick leader has handed over so recently that clients may still be waiting for it.
-    pub fn follows_hand_over(&self) -> bool {
-        let last = self.health.hand_over();
+    pub fn follows_hand_over(self) -> bool {
+        let last = self.consensus.health.hand_over();
         last.is_some_and(|(last, at)| last.count > 0 && at.elapsed() < CLIENTS_MOVE_WITHIN)
     }
 
-    pub(super) fn topology(&self) -> Topology {
-        self.health.topology(self.voter_sets())
+    pub(super) fn topology(self) -> Topology {
+        self.consensus.health.topology(self.consensus.voter_sets())
     }
 
     /// Updates the report and the conclusions of this member. Never returns.
-    pub(super) async fn monitor(&self) {
+    pub(super) async fn monitor(self) {
         let (mut disk, mut commit, mut campaigns) = (DiskMonitor::default(), Stopwatch::default(), Campaigns::new());
-        let own = self.identity.member_id;
+        let own = self.consensus.identity.member_id;
         loop {
             let leader = self.active_leader();
-            let due_at = self.health.tick(Report {
+            let due_at = self.consensus.health.tick(Report {
                 leader,
                 commit_wait: commit.tick(self.first_uncommitted()),
-                ..disk.tick(&self.log, leader.is_some())
+                ..disk.tick(&self.consensus.log, leader.is_some())
             });
             self.observe_replication();
-            self.wall_clock().update();
+            self.consensus.wall_clock().update();
             let topology = self.topology();
-            self.health.isolated.set(topology.is_isolated(own, self.leader()));
-            self.health
+            self.consensus
+                .health
+                .isolated
+                .set(topology.is_isolated(own, self.consensus.leader()));
+            self.consensus
+                .health
                 .lossy
                 .set(topology.fitness(own).quorum_link == LinkState::Lossy);
-            self.health.read_only.set(topology.is_read_only());
-            campaigns.tick(self, &topology);
+            self.consensus.health.read_only.set(topology.is_read_only());
+            campaigns.tick(self.consensus, &topology);
             self.step_down_if_replaced(&topology);
             sleep_until(due_at).await;
         }
     }
 
     /// Logs one line when a problem begins, and one when it has ended. Never returns.
-    pub(super) async fn log_problems(&self) {
+    pub(super) async fn log_problems(self) {
         let mut logged: BTreeMap<(ProblemKind, Option<MemberId>), (String, Instant)> = BTreeMap::new();
         let mut previous = Vec::new();
         loop {
@@ -233,32 +259,32 @@ impl Consensus {
     }
 
     /// The leader from which this member receives heartbeats, or this member while a quorum responds to it.
-    pub(super) fn active_leader(&self) -> Option<LeaderId> {
-        let metrics = self.metrics();
+    pub(super) fn active_leader(self) -> Option<LeaderId> {
+        let metrics = self.consensus.metrics();
         let metrics = metrics.borrow_watched();
         let silence = if metrics.state == ServerState::Leader {
             quorum_silence(&metrics)?
         } else {
-            self.leader_contact.last_message_at()?.elapsed()
+            self.consensus.leader_contact.last_message_at()?.elapsed()
         };
-        (metrics.vote.committed && silence < self.timing.election_max).then_some(metrics.vote.leader_id)
+        (metrics.vote.committed && silence < self.consensus.timing.election_max).then_some(metrics.vote.leader_id)
     }
 
     /// The index of the first entry that waits for its commit, if this member leads.
-    fn first_uncommitted(&self) -> Option<u64> {
-        let metrics = self.metrics();
+    fn first_uncommitted(self) -> Option<u64> {
+        let metrics = self.consensus.metrics();
         let metrics = metrics.borrow_watched();
         let next = metrics.local_committed.map_or(0, |last| last.index + 1);
         (metrics.state == ServerState::Leader && metrics.last_log_index >= Some(next)).then_some(next)
     }
 
-    fn observe_replication(&self) {
+    fn observe_replication(self) {
         let (replication, committed) = {
-            let metrics = self.metrics();
+            let metrics = self.consensus.metrics();
             let metrics = metrics.borrow_watched();
             (metrics.replication.clone(), metrics.local_committed)
         };
-        self.health.note_lacking(|peer| {
+        self.consensus.health.note_lacking(|peer| {
             let matched = *replication.as_ref()?.get(&peer.get())?;
             (matched < committed).then(|| matched.map_or(0, |last| last.index + 1))
         });
@@ -266,16 +292,17 @@ impl Consensus {
 
     /// A leader that accepts no connections learns of its successor only from reports. Raft then gets the first
     /// heartbeat of that successor, which has no content besides the vote.
-    fn step_down_if_replaced(&self, topology: &Topology) {
-        let own = self.identity.member_id.get();
+    fn step_down_if_replaced(self, topology: &Topology) {
+        let own = self.consensus.identity.member_id.get();
         let Some(newest) = topology.leader().filter(|newest| newest.node_id != own) else {
             return;
         };
         if self
+            .consensus
             .newest_vote()
             .is_some_and(|vote| vote.leader_id.node_id == own && vote.leader_id < newest)
         {
-            self.deliver(AppendEntriesRequest {
+            self.consensus.deliver(AppendEntriesRequest {
                 vote: Vote::new_committed(newest.term, newest.node_id),
                 prev_log_id: None,
                 entries: Vec::new(),

@@ -7,16 +7,16 @@ use futures::future::join_all;
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::sleep;
 
-use super::Consensus;
+use crate::Monitoring;
 use crate::type_config::{MemberInfo, Vote};
 
-// === impl Consensus ===
+// === impl Monitoring ===
 
-impl Consensus {
+impl Monitoring<'_> {
     /// Pings the other voters with the vote of this leader. Never returns.
-    pub(super) async fn send_pings(&self, vote: Vote) {
+    pub(super) async fn send_pings(self, vote: Vote) {
         loop {
-            let leading = self.raft.server_metrics().borrow_watched().clone();
+            let leading = self.consensus.raft.server_metrics().borrow_watched().clone();
             let membership = leading.membership_config.membership();
             let voters = membership.voter_ids().filter(|id| *id != leading.id);
             let streams = voters.filter_map(|id| Some(self.ping(id, membership.get_node(&id)?, vote)));
@@ -27,19 +27,19 @@ impl Consensus {
             };
             tokio::select! {
                 biased;
-                () = self.wait_server_metrics(|now| *now != leading) => {}
+                () = self.consensus.wait_server_metrics(|now| *now != leading) => {}
                 () = pinging => {}
             }
         }
     }
 
     /// Pings one voter. Never returns.
-    async fn ping(&self, id: u64, info: &MemberInfo, vote: Vote) {
+    async fn ping(self, id: u64, info: &MemberInfo, vote: Vote) {
         loop {
-            let interval = self.timing.ping_interval();
-            self.peer_channels.ping(id, info, vote, interval).await;
+            let interval = self.consensus.timing.ping_interval();
+            self.consensus.peer_channels.ping(id, info, vote, interval).await;
             // The member is down, or its version has no pings.
-            sleep(self.timing.heartbeat).await;
+            sleep(self.consensus.timing.heartbeat).await;
         }
     }
 }

@@ -166,7 +166,10 @@ impl Consensus {
         if self.view().needs_upgrade() && !is_needed_for_upgrade(command) {
             return Err(ProposeError::NotLeader(None));
         }
-        if command.len() <= LOG_ENTRY_LEN_MAX && self.read_only_reason().is_none() && Command::is_readable(command) {
+        if command.len() <= LOG_ENTRY_LEN_MAX
+            && self.monitoring().read_only_reason().is_none()
+            && Command::is_readable(command)
+        {
             return Ok(());
         }
         let decoded = Command::decode_authorized(command);
@@ -183,7 +186,7 @@ impl Consensus {
             )));
         }
         match decoded {
-            Ok(command) if command.properties().grows => match self.read_only_reason() {
+            Ok(command) if command.properties().grows => match self.monitoring().read_only_reason() {
                 Some(reason) if !self.is_duplicate(&command, deadline).await => Err(ProposeError::ReadOnly(reason)),
                 Some(_) | None => Ok(()),
             },

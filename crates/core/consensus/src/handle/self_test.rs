@@ -12,7 +12,7 @@ use tokio::{
     time::{Instant, sleep_until, timeout},
 };
 
-use super::Consensus;
+use crate::Monitoring;
 use crate::{
     health::{Report, SLOW_SYNC, SYNCS_PER_WRITE_MAX},
     status::{Member, MemberRole},
@@ -37,20 +37,23 @@ pub struct SelfTest {
 #[derive(Debug, Default)]
 pub(super) struct Schedule(Mutex<Option<(Instant, Option<SelfTest>)>>);
 
-// === impl Consensus ===
+// === impl Monitoring ===
 
-impl Consensus {
+impl Monitoring<'_> {
     /// Returns the results of tests that have begun after this call.
     #[boxed]
     pub async fn self_test(&self) -> SelfTest {
         // Entries keep most of the time of the disk.
-        let interval = INTERVAL_MIN.max(self.log.progress().last_sync.min(SLOW_SYNC) * SYNCS_PER_WRITE_MAX);
-        self.self_tests.run(interval, self.test_disk_and_links()).await
+        let interval = INTERVAL_MIN.max(self.consensus.log.progress().last_sync.min(SLOW_SYNC) * SYNCS_PER_WRITE_MAX);
+        self.consensus
+            .self_tests
+            .run(interval, self.test_disk_and_links())
+            .await
     }
 
-    async fn test_disk_and_links(&self) -> SelfTest {
-        let mut peers = self.status().members;
-        peers.retain(|peer| peer.id != self.identity.member_id && peer.role == MemberRole::Voter);
+    async fn test_disk_and_links(self) -> SelfTest {
+        let mut peers = self.consensus.status().members;
+        peers.retain(|peer| peer.id != self.consensus.identity.member_id && peer.role == MemberRole::Voter);
         let links = join_all(peers.iter().map(|peer| self.test_link(peer)));
         let (disk, links) = join(self.test_disk(), links).await;
         let ids = peers.iter().map(|peer| peer.id);
@@ -60,26 +63,32 @@ impl Consensus {
         }
     }
 
-    async fn test_link(&self, peer: &Member) -> Result<(), String> {
+    async fn test_link(self, peer: &Member) -> Result<(), String> {
         // A faulty link may pass one test by chance.
-        self.topology().link(self.identity.member_id, peer.id).check()?;
+        self.topology()
+            .link(self.consensus.identity.member_id, peer.id)
+            .check()?;
         self.test_link_now(peer, TEST_TIMEOUT).await
     }
 
-    async fn test_disk(&self) -> Result<(), String> {
-        if let Some(shortage) = self.health.disk_space().shortage {
+    async fn test_disk(self) -> Result<(), String> {
+        if let Some(shortage) = self.consensus.health.disk_space().shortage {
             return Err(format!("it {shortage}"));
         }
         // Tests must not queue up on a slow disk. The monitor notices its recovery.
-        let known = self.topology().reports.get(&self.identity.member_id).map(Report::sync);
+        let known = self
+            .topology()
+            .reports
+            .get(&self.consensus.identity.member_id)
+            .map(Report::sync);
         check_sync(known.unwrap_or_default())?;
         // A test writes the vote again, and would delay an election.
-        if self.active_leader().is_none() || self.log.vote().is_none() {
+        if self.active_leader().is_none() || self.consensus.log.vote().is_none() {
             return Err("the test needs a leader".to_owned());
         }
-        self.log.test_sync();
-        match timeout(TEST_TIMEOUT, self.log.flush()).await {
-            Ok(Ok(())) => check_sync(self.log.progress().last_sync),
+        self.consensus.log.test_sync();
+        match timeout(TEST_TIMEOUT, self.consensus.log.flush()).await {
+            Ok(Ok(())) => check_sync(self.consensus.log.progress().last_sync),
             Ok(Err(error)) => Err(error.to_string()),
             Err(_) => check_sync(TEST_TIMEOUT),
         }

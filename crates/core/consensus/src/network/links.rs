@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::{Request, Response, Status};
 
 use super::{forward::ChannelPurpose, identify, identity};
+use crate::Monitoring;
 use crate::{
     handle::Consensus,
     health::{DiskSpace, Gossip, HandOver, LinkHistory, LinkState, RareTest, Report, Shortage},
@@ -40,18 +41,25 @@ const BURST_TESTS_MIN: u32 = 3;
 /// The gRPC service `Links`.
 pub(super) struct LinksService(pub(super) Consensus);
 
-// === impl Consensus ===
+// === impl Monitoring ===
 
-impl Consensus {
+impl Monitoring<'_> {
     /// Tests the links to all members, except those between two learners. Never returns.
-    pub(crate) async fn test_links(&self) {
+    pub(crate) async fn test_links(self) {
         loop {
-            let membership = self.raft().server_metrics().borrow_watched().membership_config.clone();
-            let own = self.identity().member_id;
-            let is_voter = self.voter_sets().voters().contains(&own);
-            let mut peers = self.status().members;
+            let membership = self
+                .consensus
+                .raft()
+                .server_metrics()
+                .borrow_watched()
+                .membership_config
+                .clone();
+            let own = self.consensus.identity().member_id;
+            let is_voter = self.consensus.voter_sets().voters().contains(&own);
+            let mut peers = self.consensus.status().members;
             peers.retain(|peer| peer.id != own && (is_voter || peer.role == MemberRole::Voter));
-            self.health()
+            self.consensus
+                .health()
                 .set_peers(&peers.iter().map(|peer| peer.id).collect::<Vec<_>>());
             let tests = peers.iter().map(|peer| {
                 let rare = [RareTest::LongMessage, RareTest::NewConnection].map(|test| self.repeat_test(peer, test));
@@ -59,20 +67,25 @@ impl Consensus {
             });
             tokio::select! {
                 biased;
-                () = self.wait_server_metrics(|now| now.membership_config != membership) => {}
+                () = self.consensus.wait_server_metrics(|now| now.membership_config != membership) => {}
                 _never = join_all(tests), if !peers.is_empty() => {}
             }
         }
     }
 
     /// Tests the link to `peer` within `limit`. The result is not recorded, so it has no effect on the leadership.
-    pub(crate) async fn test_link_now(&self, peer: &Member, limit: Duration) -> Result<(), String> {
-        let connector = self.peer_channels().locator().connector_to_any();
-        let (address, padding) = (self.address_in_use(peer), Bytes::from_static(&PADDING));
+    pub(crate) async fn test_link_now(self, peer: &Member, limit: Duration) -> Result<(), String> {
+        let connector = self.consensus.peer_channels().locator().connector_to_any();
+        let (address, padding) = (
+            self.consensus.membership().address_in_use(peer),
+            Bytes::from_static(&PADDING),
+        );
         let long = identify::send_identify(connector, &address, limit, pb::IdentifyRequest { padding });
         let (report, burst) = join(long, timeout(limit, self.send_burst(peer))).await;
         let report = report.map_err(|error| format!("a long message on a new connection fails: {error}"))?;
-        if report.identity.map(|it| (it.cluster_id, it.member_id)) != Some((self.identity().cluster_id, peer.id)) {
+        if report.identity.map(|it| (it.cluster_id, it.member_id))
+            != Some((self.consensus.identity().cluster_id, peer.id))
+        {
             return Err(format!("another node responds at {address}"));
         }
         match burst {
@@ -82,14 +95,14 @@ impl Consensus {
     }
 
     /// Sends short tests without pauses. Returns the state according to their round trips, unless one has failed.
-    async fn send_burst(&self, peer: &Member) -> Option<LinkState> {
+    async fn send_burst(self, peer: &Member) -> Option<LinkState> {
         let (mut history, mut shortest) = (LinkHistory::default(), Duration::MAX);
         for count in 1..=BURST_TESTS_MAX {
             let (request, sent_at) = (self.short_test(peer.id), Instant::now());
             // On the connection of the regular short tests, a burst would affect their round trips.
             let response = self.send_test(peer, ChannelPurpose::LongTests, request).await?;
             let round_trip = sent_at.elapsed();
-            history.note_response(round_trip, from_ms(response.lag_ms) + self.health().lag());
+            history.note_response(round_trip, from_ms(response.lag_ms) + self.consensus.health().lag());
             shortest = shortest.min(round_trip);
             if count >= BURST_TESTS_MIN && shortest * count >= BURST_TIME {
                 break;
@@ -98,8 +111,8 @@ impl Consensus {
         Some(history.state())
     }
 
-    async fn send_short_tests(&self, peer: &Member) {
-        let (health, timing) = (self.health(), self.timing());
+    async fn send_short_tests(self, peer: &Member) {
+        let (health, timing) = (self.consensus.health(), self.consensus.timing());
         loop {
             let (request, sent_at) = (self.short_test(peer.id), Instant::now());
             let tick = next_tick(timing.link_interval());
@@ -112,7 +125,7 @@ impl Consensus {
             };
             let elapsed = sent_at.elapsed();
             if let Some(response) = response {
-                self.wall_clock().note_peer(peer.id.get(), response.wall_ms);
+                self.consensus.wall_clock().note_peer(peer.id.get(), response.wall_ms);
                 let gossip = gossip_from_wire(response);
                 let lag = gossip.lag + health.lag();
                 health.with_link(peer.id, |link| link.note_response(elapsed, lag));
@@ -125,15 +138,15 @@ impl Consensus {
         }
     }
 
-    fn short_test(&self, receiver: MemberId) -> pb::LinkTest {
+    fn short_test(self, receiver: MemberId) -> pb::LinkTest {
         pb::LinkTest {
-            wall_ms: self.wall_clock().own_ms(),
-            ..gossip_to_wire(&self.health().gossip_for(receiver))
+            wall_ms: self.consensus.wall_clock().own_ms(),
+            ..gossip_to_wire(&self.consensus.health().gossip_for(receiver))
         }
     }
 
-    async fn repeat_test(&self, peer: &Member, test: RareTest) {
-        let timing = self.timing();
+    async fn repeat_test(self, peer: &Member, test: RareTest) {
+        let timing = self.consensus.timing();
         loop {
             let sent_at = Instant::now();
             let (has_passed, pause) = match test {
@@ -142,12 +155,18 @@ impl Consensus {
                     (response.is_some(), SHORT_TESTS_PER_LONG_TEST)
                 }
                 RareTest::NewConnection => {
-                    let connector = self.peer_channels().locator().connector_to_any();
-                    let response = identify(connector, &self.address_in_use(peer), timing.link_timeout()).await;
+                    let connector = self.consensus.peer_channels().locator().connector_to_any();
+                    let response = identify(
+                        connector,
+                        &self.consensus.membership().address_in_use(peer),
+                        timing.link_timeout(),
+                    )
+                    .await;
                     (response.is_ok(), SHORT_TESTS_PER_NEW_CONNECTION)
                 }
             };
-            self.health()
+            self.consensus
+                .health()
                 .with_link(peer.id, |link| link.note_test(test, sent_at, has_passed));
             if has_passed {
                 sleep(pause * timing.link_interval()).await;
@@ -157,10 +176,13 @@ impl Consensus {
         }
     }
 
-    async fn send_test(&self, peer: &Member, purpose: ChannelPurpose, request: pb::LinkTest) -> Option<pb::LinkTest> {
-        let channel = self.peer_channels().identified(peer.id.get(), purpose, &peer.info);
+    async fn send_test(self, peer: &Member, purpose: ChannelPurpose, request: pb::LinkTest) -> Option<pb::LinkTest> {
+        let channel = self
+            .consensus
+            .peer_channels()
+            .identified(peer.id.get(), purpose, &peer.info);
         let mut client = pb::links_client::LinksClient::new(channel);
-        let response = timeout(self.timing().link_timeout(), client.test(request)).await;
+        let response = timeout(self.consensus.timing().link_timeout(), client.test(request)).await;
         Some(response.ok()?.ok()?.into_inner())
     }
 }
@@ -179,7 +201,7 @@ impl pb::links_server::Links for LinksService {
         health.note_call(sender);
         self.0.wall_clock().note_peer(sender.get(), request.get_ref().wall_ms);
         health.receive(sender, gossip_from_wire(request.into_inner()));
-        Ok(Response::new(self.0.short_test(sender)))
+        Ok(Response::new(self.0.monitoring().short_test(sender)))
     }
 }
 

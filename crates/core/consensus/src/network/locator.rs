@@ -25,7 +25,8 @@ use quorate_net::Backoff;
 use tokio::sync::Notify;
 
 use super::{BoxIo, Connector, NodeReport, SenderAddresses, identify_all, resolve_all, revocable::Revocable};
-use crate::{handle::Consensus, status::Member};
+use crate::MemberChanges;
+use crate::status::Member;
 
 /// Timeout of an identify request: the same as for a connection attempt.
 const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -74,39 +75,41 @@ struct MemberConnector {
     member: u64,
 }
 
-// === impl Consensus ===
+// === impl MemberChanges ===
 
-impl Consensus {
+impl MemberChanges<'_> {
     /// Searches for members that do not respond at their recorded addresses. Never returns.
-    pub async fn locate_members(&self) {
-        let members = || self.status().members;
-        self.peer_channels().locator().run(members).await;
+    pub async fn locate_members(self) {
+        let members = || self.consensus.status().members;
+        self.consensus.peer_channels().locator().run(members).await;
     }
 
     /// Returns the peer address at which `member` is dialed: the recorded one, unless the member was found at another
     /// one.
-    pub fn address_in_use(&self, member: &Member) -> MemberAddress {
-        let locator = self.peer_channels().locator();
+    pub fn address_in_use(self, member: &Member) -> MemberAddress {
+        let locator = self.consensus.peer_channels().locator();
         locator.address(member.id.get(), &member.info.peer_address)
     }
 
     /// Returns the last report of each member that has identified itself to this one, and this member's own report.
-    pub fn member_reports(&self) -> BTreeMap<MemberId, NodeReport> {
-        let mut reports = self.peer_channels().locator().reports();
-        reports.insert(self.identity().member_id, self.node_report());
+    pub fn member_reports(self) -> BTreeMap<MemberId, NodeReport> {
+        let mut reports = self.consensus.peer_channels().locator().reports();
+        reports.insert(self.consensus.identity().member_id, self.consensus.node_report());
         reports
     }
 
     /// Whether the leader responds to requests of this member. The leader may still be unable to reach this member.
-    pub fn leader_responds(&self) -> bool {
-        self.leader().is_some_and(|leader| self.contacts().responds(leader))
+    pub fn leader_responds(self) -> bool {
+        self.consensus
+            .leader()
+            .is_some_and(|leader| self.consensus.contacts().responds(leader))
     }
 
     /// Whether requests of the leader arrive at this member, or it leads itself.
-    pub fn is_reached_by_leader(&self) -> bool {
-        let last_message = self.leader_contact().last_message_at();
-        last_message.is_some_and(|at| at.elapsed() < self.timing().election_max)
-            || self.leader() == Some(self.identity().member_id)
+    pub fn is_reached_by_leader(self) -> bool {
+        let last_message = self.consensus.leader_contact().last_message_at();
+        last_message.is_some_and(|at| at.elapsed() < self.consensus.timing().election_max)
+            || self.consensus.leader() == Some(self.consensus.identity().member_id)
     }
 }
 

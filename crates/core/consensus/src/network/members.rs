@@ -12,10 +12,10 @@ use tokio::time::timeout;
 use tonic::{Code, Request, Response, Status};
 
 use super::{Connector, PeerChannels, PeerRequestError, channel, forward, wire};
+use crate::MemberChanges;
 use crate::{
     codec::encode_cause,
     error::ChangeError,
-    handle::Consensus,
     status::{Member, MemberRole},
     type_config::MemberInfo,
 };
@@ -152,9 +152,9 @@ fn not_leader(leader: Option<MemberId>) -> pb::NotLeader {
     }
 }
 
-// === impl Consensus ===
+// === impl MemberChanges ===
 
-impl Consensus {
+impl MemberChanges<'_> {
     /// Sends a membership operation to `leader`, which is another member.
     #[boxed]
     pub async fn request_change(
@@ -164,9 +164,10 @@ impl Consensus {
         author: Author,
         time_left: Duration,
     ) -> Result<MemberOutcome, ChangeError> {
-        match self.member(leader) {
+        match self.consensus.member(leader) {
             Some(member) => {
-                self.peer_channels()
+                self.consensus
+                    .peer_channels()
                     .change(leader, &member.info, request, author, time_left)
                     .await
             }
@@ -178,8 +179,11 @@ impl Consensus {
     /// contains the current leader, if it is known.
     #[boxed]
     pub async fn request_list(&self, leader: MemberId, time_left: Duration) -> Result<MemberList, Option<MemberId>> {
-        let member = self.member(leader).ok_or(None)?;
-        self.peer_channels().list(leader, &member.info, time_left).await
+        let member = self.consensus.member(leader).ok_or(None)?;
+        self.consensus
+            .peer_channels()
+            .list(leader, &member.info, time_left)
+            .await
     }
 }
 

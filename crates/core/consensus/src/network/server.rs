@@ -22,7 +22,7 @@ use super::{
     forward::RUNNING,
     heartbeat_responder,
     identify::report_to_wire,
-    identity::{self, CheckIdentity},
+    identity::{self},
     links::LinksService,
     members::{self, MembersService},
     recall::add_acknowledged,

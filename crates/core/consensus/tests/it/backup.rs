@@ -17,7 +17,7 @@ use quorate_storage::{MemoryDisk, OnFatal, RaftLog, Storage};
 use crate::cluster::{CLUSTER, Cluster, RealClock, allocate};
 
 async fn save(cluster: &Cluster, path: &Path) {
-    let capture = cluster.node(1).capture().await.unwrap();
+    let capture = cluster.node(1).compaction().capture().await.unwrap();
     let pieces: Vec<_> = capture.into_pieces().collect();
     assert!(pieces.len() >= 3, "the file lacks a header, a chunk or a trailer");
     fs::write(path, pieces.concat()).unwrap();

@@ -17,10 +17,7 @@ use quorate_consensus::{
     MemberList, MemberOutcome, MemberRequest, MembershipChange, MembershipHandler, Process, ProposeError, RaftLog,
     Retention, Role, StartError, TargetRole, Timing, peer_routes,
 };
-use quorate_model::{
-    Clock, ClusterId, Epoch, Identity, JoinNonce, Leadership, LeaseId, Load, LogIndex, MemberAddress, MemberId,
-    ReadableServices, Renewal, RunId,
-};
+use quorate_model::{Clock, ClusterId, Epoch, Identity, JoinNonce, LogIndex, MemberAddress, MemberId, RunId};
 use quorate_state::{Command, applied_entry::Author};
 use quorate_storage::{MemoryDisk, OnFatal, Storage};
 use quorate_watch::Hub;
@@ -161,7 +158,7 @@ impl Node {
         });
         let keeping = tokio::spawn({
             let consensus = consensus.clone();
-            async move { consensus.enforce_log_retention().await }
+            async move { consensus.compaction().enforce_log_retention().await }
         });
         Ok(Self {
             consensus,
@@ -222,7 +219,12 @@ impl Cluster {
             .unwrap();
         for id in 2..=size {
             let (member_id, info) = (id.try_into().unwrap(), cluster.nodes[&id].info());
-            founder.consensus.add_learner(member_id, info, DEADLINE).await.unwrap();
+            founder
+                .consensus
+                .membership()
+                .add_learner(member_id, info, DEADLINE)
+                .await
+                .unwrap();
             cluster.promote(member_id).await;
         }
         cluster
@@ -232,7 +234,11 @@ impl Cluster {
         let deadline = Instant::now() + DEADLINE;
         loop {
             let leader = self.node(self.leader().await);
-            match leader.change_membership(MembershipChange::Promote(id), DEADLINE).await {
+            match leader
+                .membership()
+                .change_membership(MembershipChange::Promote(id), DEADLINE)
+                .await
+            {
                 Ok(()) => return,
                 // On a busy machine a leader may lose contact with its followers for a moment.
                 Err(error) if Instant::now() > deadline => panic!("member {id} is not promoted: {error}"),
@@ -276,8 +282,9 @@ impl Cluster {
         let watched = followers().collect::<Vec<u64>>();
         for node in self.nodes.values_mut() {
             let consensus = node.consensus.clone();
-            node.tasks
-                .push(tokio::spawn(async move { consensus.run_leader_failover().await }));
+            node.tasks.push(tokio::spawn(async move {
+                consensus.succession().run_leader_failover().await
+            }));
         }
         eventually("connections of all members to the leader", || {
             let mut connected = watched.iter().zip(&before);

@@ -32,7 +32,7 @@ async fn snapshot_is_postponed_until_the_disk_has_space() {
     let mut cluster = Cluster::of(1, SHORT).await;
     cluster.nodes[&1].disk.set_free_bytes(0);
     write(&cluster, 1, 1..200).await;
-    cluster.node(1).snapshot_now().await.unwrap();
+    cluster.node(1).compaction().snapshot_now().await.unwrap();
     assert_eq!(first_index(&cluster, 1), 0, "the log was purged");
 
     // The same after a restart, with a log that is already too long.
@@ -90,9 +90,15 @@ async fn end_of_a_shortage_resumes_snapshots_at_once() {
     let applied = |id: u64| cluster.node(id).view().applied();
     assert!(applied(away) < applied(leader));
 
-    cluster.node(away).report_disk(crate::read_only::space(true));
+    cluster
+        .node(away)
+        .monitoring()
+        .report_disk(crate::read_only::space(true));
     cluster.nodes[&away].disk.set_free_bytes(1 << 30);
-    cluster.node(away).report_disk(crate::read_only::space(false));
+    cluster
+        .node(away)
+        .monitoring()
+        .report_disk(crate::read_only::space(false));
     tokio::time::sleep(BRIEFLY).await;
     assert_eq!(applied(away), applied(leader));
 }

@@ -72,7 +72,11 @@ async fn log_time_never_decreases_and_is_never_ahead_over_leader_changes() {
         let leader = cluster.leader().await;
         write_past(&cluster, leader, &mut nonces, 30).await;
         readings.take(&cluster);
-        cluster.node(leader).step_down(crate::cluster::DEADLINE).await;
+        cluster
+            .node(leader)
+            .succession()
+            .step_down(crate::cluster::DEADLINE)
+            .await;
         readings.take(&cluster);
     }
     cluster.converge().await;
@@ -147,7 +151,7 @@ async fn isolated_leader_does_not_advance_log_time() {
     })
     .await;
     let new = cluster.leader().await;
-    cluster.node(new).step_down(crate::cluster::DEADLINE).await;
+    cluster.node(new).succession().step_down(crate::cluster::DEADLINE).await;
     let via = cluster.leader().await;
     nonces += 1;
     cluster.write(via, nonces).await;

@@ -154,6 +154,7 @@ async fn vote_of_a_member_that_lost_entries_does_not_count() {
     let handed_over = setup
         .cluster
         .node(setup.leader)
+        .succession()
         .transfer_leadership(third.try_into().unwrap(), DEADLINE);
     assert_eq!(handed_over.await.map(MemberId::get), Some(third));
     let disk = setup.cluster.crash(third).await;

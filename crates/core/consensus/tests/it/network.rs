@@ -2,7 +2,6 @@
 
 use futures::future::{Either, select};
 use quorate_consensus::Retention;
-use quorate_model::{Epoch, Revision, WatchScope};
 use quorate_proto::peer as pb;
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;

@@ -38,15 +38,16 @@ async fn members_observe_the_same_times_and_causes_also_after_a_restart() {
         address: "10.0.0.7".parse().ok(),
     };
     let (second, third) = (2.try_into().unwrap(), 3.try_into().unwrap());
-    let attribution = cluster.node(1).attribute_to(operator);
+    let attribution = cluster.node(1).membership().attribute_to(operator);
     cluster
         .node(1)
+        .membership()
         .change_membership(MembershipChange::Demote(third), DEADLINE)
         .await
         .unwrap();
     cluster.converge().await;
     assert_eq!(
-        cluster.node(1).transfer_leadership(second, DEADLINE).await,
+        cluster.node(1).succession().transfer_leadership(second, DEADLINE).await,
         Some(second)
     );
     drop(attribution);
@@ -90,14 +91,19 @@ async fn exchange_needs_the_judged_membership_and_has_its_cause_on_all_members()
     cluster.converge().await;
     let outdated = leader.status();
     leader
+        .membership()
         .change_membership(MembershipChange::Demote(spare), DEADLINE)
         .await
         .unwrap();
     cluster.converge().await;
-    let refused = leader.exchange(exchange, &outdated, DEADLINE).await;
+    let refused = leader.membership().exchange(exchange, &outdated, DEADLINE).await;
     assert!(matches!(refused, Err(MembershipError::InProgress)), "{refused:?}");
 
-    leader.exchange(exchange, &leader.status(), DEADLINE).await.unwrap();
+    leader
+        .membership()
+        .exchange(exchange, &leader.status(), DEADLINE)
+        .await
+        .unwrap();
     cluster.converge().await;
     for node in cluster.nodes.values() {
         let entries = node.observed.0.lock().unwrap();

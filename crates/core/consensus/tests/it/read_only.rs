@@ -40,12 +40,12 @@ async fn start() -> (Cluster, u64) {
 /// Reports the disks of these members, and waits until all members have drawn their conclusion.
 async fn report(cluster: &Cluster, ids: &[u64], is_short: bool) {
     for id in ids {
-        cluster.node(*id).report_disk(space(is_short));
+        cluster.node(*id).monitoring().report_disk(space(is_short));
     }
     eventually("the same conclusion on all members", || {
         let mut nodes = (1..=3).map(|id| cluster.node(id));
         nodes
-            .all(|node| node.read_only_reason().is_some() == is_short)
+            .all(|node| node.monitoring().read_only_reason().is_some() == is_short)
             .then_some(())
     })
     .await;
@@ -133,7 +133,7 @@ async fn repeated_write_returns_its_retained_outcome_in_a_read_only_cluster() {
 #[tokio::test]
 async fn leader_short_of_disk_hands_over_and_writes_continue() {
     let (cluster, short) = start().await;
-    cluster.node(short).report_disk(space(true));
+    cluster.node(short).monitoring().report_disk(space(true));
     let new = eventually("another leader", || {
         cluster
             .node(short)

@@ -98,9 +98,9 @@ async fn cluster_with_lagging_member() -> (Cluster, u64, u64) {
     }
     // The other members write snapshots and purge their logs during the writes and some time after.
     for id in (1..=3).filter(|id| *id != lagging) {
-        cluster.node(id).snapshot_now().await.unwrap();
+        cluster.node(id).compaction().snapshot_now().await.unwrap();
         cluster.write(leader, 200).await;
-        cluster.node(id).snapshot_now().await.unwrap();
+        cluster.node(id).compaction().snapshot_now().await.unwrap();
         let disk = &cluster.nodes[&id].disk;
         eventually("purged log", || {
             let records = disk.durable_records();
@@ -264,7 +264,7 @@ async fn leader_backs_off_from_an_unreachable_peer() {
 async fn step_down_transfers_leadership() {
     let cluster = Cluster::of(3, Retention::default()).await;
     let old = cluster.leader().await;
-    cluster.node(old).step_down(DEADLINE).await;
+    cluster.node(old).succession().step_down(DEADLINE).await;
     let new = cluster.leader().await;
     assert_ne!(new, old);
     cluster.write(old, 1).await;

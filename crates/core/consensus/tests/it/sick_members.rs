@@ -29,7 +29,7 @@ async fn successor_of(cluster: &Cluster, old: u64, within: Duration) -> u64 {
 }
 
 fn problems(cluster: &Cluster, at: u64) -> Vec<(ProblemKind, Option<u64>)> {
-    let problems = cluster.node(at).problems().into_iter();
+    let problems = cluster.node(at).monitoring().problems().into_iter();
     problems
         .map(|problem| (problem.kind, problem.member.map(quorate_model::MemberId::get)))
         .collect()
@@ -60,14 +60,14 @@ async fn leader_that_an_operator_has_chosen_stays_until_it_gets_worse() {
     cut(&cluster, 1, 2);
     assert_eq!(successor_of(&cluster, 1, 10 * SECOND).await, 3);
     let chosen = 1.try_into().unwrap();
-    cluster.node(3).note_chosen_leader(chosen);
+    cluster.node(3).succession().note_chosen_leader(chosen);
     assert_eq!(
-        cluster.node(3).transfer_leadership(chosen, DEADLINE).await,
+        cluster.node(3).succession().transfer_leadership(chosen, DEADLINE).await,
         Some(chosen)
     );
     write_for(&cluster, 1, 12 * SECOND).await;
     assert_eq!(cluster.node(1).status().role, Role::Leader);
-    assert!(cluster.node(2).is_isolated());
+    assert!(cluster.node(2).monitoring().is_isolated());
     cluster.network.hold(3, 1, 3);
     successor_of(&cluster, 1, 5 * SECOND).await;
 }
@@ -110,7 +110,7 @@ async fn follower_with_a_hanging_disk_does_not_count_as_responsive() {
     cluster.nodes[&2].disk.set_sync_time(DEADLINE);
     write_for(&cluster, 1, 2 * SECOND).await;
     let (leader, members) = (cluster.node(1), cluster.node(1).status().members);
-    assert!(!leader.is_responsive(&members[1]) && leader.is_responsive(&members[2]));
+    assert!(!leader.succession().is_responsive(&members[1]) && leader.succession().is_responsive(&members[2]));
     assert_eq!(problems(&cluster, 3), [(ProblemKind::SlowDisk, Some(2))]);
 }
 
@@ -123,7 +123,7 @@ async fn transfer_during_slow_syncs_takes_one_election() {
     }
     cluster.node(1).propose(own, allocate(7), SECOND / 2).await.unwrap_err();
     assert_eq!(
-        cluster.node(1).transfer_leadership(target, DEADLINE).await,
+        cluster.node(1).succession().transfer_leadership(target, DEADLINE).await,
         Some(target)
     );
     cluster.write(2, 8).await;
@@ -149,7 +149,7 @@ async fn leader_that_accepts_no_new_connections_hands_over_unless_no_member_does
     cluster.network.block_new_connections(&[1, 2, 3]);
     write_for(&cluster, 1, 15 * SECOND).await;
     assert_eq!(cluster.node(1).status().term, term);
-    assert!(!cluster.node(2).is_isolated() && !problems(&cluster, 2).is_empty());
+    assert!(!cluster.node(2).monitoring().is_isolated() && !problems(&cluster, 2).is_empty());
     cluster.network.block_new_connections(&[1]);
     successor_of(&cluster, 1, 10 * SECOND).await;
 }
@@ -159,13 +159,16 @@ async fn replaced_leader_refuses_writes_while_its_disk_hangs() {
     let cluster = start(3).await;
     cluster.nodes[&1].disk.set_sync_time(DEADLINE);
     write_for(&cluster, 1, SECOND).await;
-    cluster.node(1).step_down(SECOND).await;
+    cluster.node(1).succession().step_down(SECOND).await;
     let new = successor_of(&cluster, 1, SECOND).await;
     write_for(&cluster, new, SECOND).await;
     let old = cluster.node(1);
     let refused = old.propose(1.try_into().unwrap(), allocate(7), SECOND).await;
     assert!(matches!(refused, Err(ProposeError::NotLeader(None))), "{refused:?}");
-    assert_eq!((old.status().role, old.is_isolated()), (Role::Follower, true));
+    assert_eq!(
+        (old.status().role, old.monitoring().is_isolated()),
+        (Role::Follower, true)
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -175,7 +178,10 @@ async fn leader_whose_transfer_has_failed_can_be_elected_again() {
     // Neither of the other members can request votes.
     cluster.network.isolate(3);
     cluster.network.refuse(2, 1);
-    assert_eq!(cluster.node(1).transfer_leadership(target, SECOND).await, None);
+    assert_eq!(
+        cluster.node(1).succession().transfer_leadership(target, SECOND).await,
+        None
+    );
     let term = cluster.node(1).status().term;
     eventually("later leadership", || {
         cluster

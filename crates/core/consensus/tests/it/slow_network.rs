@@ -21,7 +21,7 @@ async fn cluster_works_with_round_trips_of_300_ms() {
     }
     assert_eq!(cluster.node(leader).status().term, term, "the leader was replaced");
 
-    cluster.node(leader).step_down(DEADLINE).await;
+    cluster.node(leader).succession().step_down(DEADLINE).await;
     let second = cluster.leader().await;
     assert_ne!(second, leader, "leadership was not transferred");
 

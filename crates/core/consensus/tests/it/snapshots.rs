@@ -66,8 +66,8 @@ async fn small_log_triggers_no_snapshot() {
         cluster.write(1, nonce).await;
     }
     assert_eq!(first_index(&cluster.nodes[&1].disk), 0);
-    cluster.node(1).snapshot_now().await.unwrap();
-    cluster.node(1).snapshot_now().await.unwrap();
+    cluster.node(1).compaction().snapshot_now().await.unwrap();
+    cluster.node(1).compaction().snapshot_now().await.unwrap();
     cluster.write(1, 51).await;
 }
 
@@ -78,7 +78,8 @@ async fn concurrent_snapshots_leave_a_log_that_opens() {
     for round in 0..10_u128 {
         cluster.write(leader, round + 1).await;
         let node = cluster.node(leader);
-        let (first, second) = tokio::join!(node.snapshot_now(), node.snapshot_now());
+        let compaction = node.compaction();
+        let (first, second) = tokio::join!(compaction.snapshot_now(), compaction.snapshot_now());
         first.and(second).unwrap();
     }
     cluster.converge().await;
@@ -100,7 +101,7 @@ async fn crash_during_a_snapshot_loses_no_write() {
         // A state of many chunks, so that a crash can interrupt the snapshot.
         write_bytes(&cluster, leader, 2 << 20, 256).await;
         let node = cluster.node(leader).clone();
-        let mut writing = Box::pin(node.snapshot_now());
+        let mut writing = Box::pin(async { node.compaction().snapshot_now().await });
         for _ in 0..crash_after {
             if futures::poll!(&mut writing).is_ready() {
                 break;

@@ -21,7 +21,7 @@ const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(1);
 /// The registry on behalf of one caller. Cheap to clone.
 ///
 /// Front ends get one for each request or stream from [`Registry::on_behalf_of`], and call it with types of the model.
-/// It has all reads and writes of clients, and each of them judges the caller again, so that no front end can omit a
+/// It leads to the requests of each subject, such as [`CallerRegistry::keys`]. Each request judges the caller again, so that no front end can omit a
 /// check or keep a permission that was taken away. A read is judged by the view that answers it, and returns only what
 /// the caller may read. A write is judged, admitted, audited and then sent to the leader.
 ///
@@ -94,7 +94,7 @@ impl CallerRegistry {
             revision: view.state.revision(),
             leader,
             staleness: view.staleness,
-            guards_raised: self.visible_guard_count(&view.state),
+            guards_raised: self.operator().visible_guard_count(&view.state),
             members_index,
         }
     }

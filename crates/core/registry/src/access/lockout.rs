@@ -4,6 +4,7 @@ use async_recursion::async_recursion as boxed;
 use quorate_model::{ClusterAction, Permission, Role, Token};
 use quorate_state::{Access, Command, ConsulCommand};
 
+use crate::AccessRequests;
 use crate::{CallerRegistry, Error, deadline::Deadline, registry::Shared};
 
 impl Shared {
@@ -21,10 +22,12 @@ impl CallerRegistry {
             ..self.clone()
         }
     }
+}
 
+impl AccessRequests<'_> {
     /// Follows each authorization of a command. The state machine rejects the command if another change has taken
     /// permissions away since, so two concurrent revocations cannot rely on each other's token.
-    pub(crate) async fn check_lockout(&self, command: &Command, deadline: &Deadline) -> Result<(), Error> {
+    pub(crate) async fn check_lockout(self, command: &Command, deadline: &Deadline) -> Result<(), Error> {
         if self.locks_out(command) {
             self.check_other_ways(command, deadline).await?;
         }
@@ -34,8 +37,16 @@ impl CallerRegistry {
     #[boxed]
     async fn check_other_ways(&self, command: &Command, deadline: &Deadline) -> Result<(), Error> {
         // This member may not know a new token yet.
-        self.shared.reader.barrier(deadline).await?;
-        if !self.locks_out(command) || self.shared.token_uses.copy_from_peers(deadline).await.has_admin_token {
+        self.registry.shared.reader.barrier(deadline).await?;
+        if !self.locks_out(command)
+            || self
+                .registry
+                .shared
+                .token_uses
+                .copy_from_peers(deadline)
+                .await
+                .has_admin_token
+        {
             return Ok(());
         }
         let reason = "this removes the last way to administer the cluster: no valid token would have `access-manage`, \
@@ -46,16 +57,19 @@ impl CallerRegistry {
         })
     }
 
-    fn locks_out(&self, command: &Command) -> bool {
+    fn locks_out(self, command: &Command) -> bool {
         let may_narrow = matches!(
             command,
             Command::RevokeToken { .. } | Command::SetRole { .. } | Command::SetRoleIf(..)
         );
-        if self.may_lock_out || !(may_narrow || imported(command).is_some()) || self.shared.has_admin_token() {
+        if self.registry.may_lock_out
+            || !(may_narrow || imported(command).is_some())
+            || self.registry.shared.has_admin_token()
+        {
             return false;
         }
-        let state = self.shared.consensus.view();
-        state.access().is_enforced() && !keeps_manager(state.access(), command, self.shared.clock.wall_ms())
+        let state = self.registry.shared.consensus.view();
+        state.access().is_enforced() && !keeps_manager(state.access(), command, self.registry.shared.clock.wall_ms())
     }
 }
 

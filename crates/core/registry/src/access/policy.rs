@@ -9,6 +9,7 @@ use quorate_consensus::runtime::sleep_to_tick;
 use quorate_state::State;
 
 use super::{Caller, Credential, Needs, Refusal, RequestSource};
+use crate::AccessRequests;
 use crate::{CallerRegistry, Error, Registry, TaskPolicy};
 
 /// The interval at which a closed member checks whether access is open.
@@ -72,14 +73,21 @@ async fn follow_policy(registry: CallerRegistry) {
             continue;
         }
         // This member may only have missed the enforcement.
-        if registry.access_obstacle().is_none() || !registry.confirm(&registry.deadline(ENFORCE_TIMEOUT)).await {
+        if registry.access().access_obstacle().is_none() || !registry.confirm(&registry.deadline(ENFORCE_TIMEOUT)).await
+        {
             continue;
         }
-        let Some(obstacle) = registry.access_obstacle() else {
+        let Some(obstacle) = registry.access().access_obstacle() else {
             continue;
         };
         let is_enforcing = registry.shared.access_policy == AccessPolicy::Enforce;
-        if is_enforcing && registry.set_enforcement(true, true, ENFORCE_TIMEOUT).await.is_ok() {
+        if is_enforcing
+            && registry
+                .access()
+                .set_enforcement(true, true, ENFORCE_TIMEOUT)
+                .await
+                .is_ok()
+        {
             tracing::info!("access is enforced from now on");
         } else if logged.replace(obstacle) != Some(obstacle) {
             tracing::error!("this member serves no clients, because {obstacle}");
@@ -87,15 +95,15 @@ async fn follow_policy(registry: CallerRegistry) {
     }
 }
 
-// === impl CallerRegistry ===
+// === impl AccessRequests ===
 
-impl CallerRegistry {
+impl AccessRequests<'_> {
     /// Fails if access is open although this member is closed, unless the caller is its administrator.
-    pub async fn check_access_policy(&self, time_left: Duration) -> Result<(), Error> {
-        if self.caller.is_administrator() || self.access_obstacle().is_none() {
+    pub async fn check_access_policy(self, time_left: Duration) -> Result<(), Error> {
+        if self.registry.caller.is_administrator() || self.access_obstacle().is_none() {
             return Ok(());
         }
-        Box::pin(self.confirm(&self.deadline(time_left))).await;
+        Box::pin(self.registry.confirm(&self.registry.deadline(time_left))).await;
         match self.access_obstacle() {
             Some(obstacle) => Err(Error::AccessIsOpen { obstacle }),
             None => Ok(()),
@@ -103,11 +111,14 @@ impl CallerRegistry {
     }
 
     /// Lists a caller without TLS among the refused ones, so that an operator finds it before TLS is required.
-    pub fn note_plain_text(&self) {
-        self.note_refusal(&Needs::default(), &Refusal::PlainText);
+    pub fn note_plain_text(self) {
+        self.registry.note_refusal(&Needs::default(), &Refusal::PlainText);
     }
 
-    fn access_obstacle(&self) -> Option<&'static str> {
-        self.shared.access_policy.obstacle(&self.shared.consensus.view())
+    fn access_obstacle(self) -> Option<&'static str> {
+        self.registry
+            .shared
+            .access_policy
+            .obstacle(&self.registry.shared.consensus.view())
     }
 }

@@ -89,96 +89,127 @@ impl Registry {
     }
 }
 
-// === impl CallerRegistry ===
+// === impl AccessRequests ===
+
+/// The requests about roles, tokens and their enforcement.
+#[derive(Debug, Clone, Copy)]
+pub struct AccessRequests<'a> {
+    pub(crate) registry: &'a CallerRegistry,
+}
 
 impl CallerRegistry {
+    /// The requests about roles, tokens and their enforcement.
+    pub fn access(&self) -> AccessRequests<'_> {
+        AccessRequests { registry: self }
+    }
+}
+
+impl AccessRequests<'_> {
     /// Whether access is enforced, the caller's permissions, and the protection of the peer ports. Requires no token,
     /// so that a caller can find out why it is refused.
-    pub async fn check_access(&self, time_left: Duration) -> Result<WithHeader<AccessStatus>, Error> {
+    pub async fn check_access(self, time_left: Duration) -> Result<WithHeader<AccessStatus>, Error> {
         // A new token may not have arrived at this member yet.
-        let is_confirmed = self.confirm(&self.shared.deadline(time_left)).await;
-        let view = self.shared.reader.current_view();
+        let is_confirmed = self.registry.confirm(&self.registry.shared.deadline(time_left)).await;
+        let view = self.registry.shared.reader.current_view();
         let access = view.state.access();
-        let grants = self.caller.grants(access, self.shared.clock.wall_ms());
-        let problem = grants.as_ref().err().filter(|_| self.caller.has_credential());
+        let grants = self
+            .registry
+            .caller
+            .grants(access, self.registry.shared.clock.wall_ms());
+        let problem = grants.as_ref().err().filter(|_| self.registry.caller.has_credential());
         if problem.is_some_and(|problem| problem.may_be_new_token()) && !is_confirmed && access.is_enforced() {
             return Err(Error::UnconfirmedToken);
         }
         let value = AccessStatus {
             is_enforced: access.is_enforced(),
-            token: self.caller.token_id().filter(|_| grants.is_ok()),
-            roles: grants.as_ref().map_or_default(|_| self.caller.roles(access)),
+            token: self.registry.caller.token_id().filter(|_| grants.is_ok()),
+            roles: grants.as_ref().map_or_default(|_| self.registry.caller.roles(access)),
             rules: grants.as_ref().map_or_default(Grants::rules),
             token_problem: problem.map(ToString::to_string),
-            peer_ports: if self.may_read_cluster() {
+            peer_ports: if self.registry.members().may_read_cluster() {
                 // A member that hangs must not fail the request: mirrors need it for their start.
                 self.peer_ports(time_left / 2).await
             } else {
                 Vec::new()
             },
         };
-        let header = self.header(&view);
+        let header = self.registry.header(&view);
         Ok(WithHeader { header, value })
     }
 
     /// Whether the caller has a valid token that allows more than reading, even while access is open.
-    pub fn has_writing_token(&self) -> bool {
-        let grants = self
-            .caller
-            .grants(self.shared.consensus.view().access(), self.shared.clock.wall_ms());
+    pub fn has_writing_token(self) -> bool {
+        let grants = self.registry.caller.grants(
+            self.registry.shared.consensus.view().access(),
+            self.registry.shared.clock.wall_ms(),
+        );
         grants.is_ok_and(|grants| grants.allows_writes())
     }
 
     /// The callers that lacked a permission since the start of this member, and still lack it.
-    pub async fn refused_callers(&self, time_left: Duration) -> Result<WithHeader<RefusedCallerList>, Error> {
+    pub async fn refused_callers(self, time_left: Duration) -> Result<WithHeader<RefusedCallerList>, Error> {
         let Shared {
             clock, refused_callers, ..
-        } = &*self.shared;
+        } = &*self.registry.shared;
         let permission = Permission::Cluster(ClusterAction::ManageAccess);
-        self.read(permission, Consistency::Stale, time_left, |state, _| {
-            refused_callers.list(state, clock.now(), clock.wall_ms())
-        })
-        .await
+        self.registry
+            .read(permission, Consistency::Stale, time_left, |state, _| {
+                refused_callers.list(state, clock.now(), clock.wall_ms())
+            })
+            .await
     }
 
     /// Enforces or opens access. The caller must be able to manage access by its token even while access is open, so
     /// that it cannot lock itself out.
     pub async fn set_enforcement(
-        &self,
+        self,
         enforced: bool,
         peer_network_is_private: bool,
         time_left: Duration,
     ) -> Result<WithHeader<Effect>, Error> {
-        let deadline = self.shared.deadline(time_left);
+        let deadline = self.registry.shared.deadline(time_left);
         let command = Command::SetEnforcement { enforced };
         if enforced {
-            let view = self.shared.reader.read(Consistency::Linearizable, &deadline).await?;
-            let grants = self.caller.grants(view.state.access(), self.shared.clock.wall_ms());
+            let view = self
+                .registry
+                .shared
+                .reader
+                .read(Consistency::Linearizable, &deadline)
+                .await?;
+            let grants = self
+                .registry
+                .caller
+                .grants(view.state.access(), self.registry.shared.clock.wall_ms());
             let manage_access = Permission::Cluster(ClusterAction::ManageAccess);
             if !grants.is_ok_and(|grants| grants.allows(&manage_access.clone().into())) {
                 // If access is enforced already, this is an ordinary refusal, which the audit records.
-                self.authorize_write(&manage_access.clone().into(), &deadline).await?;
+                self.registry
+                    .authorize_write(&manage_access.clone().into(), &deadline)
+                    .await?;
                 let reason = "present a token with the permission `access-manage`, so that you can still open access \
                               afterwards: `quorate token create --role admin` creates one";
                 return Err(self
+                    .registry
                     .refuse(&manage_access.to_string(), refused(reason), time_left)
                     .await);
             }
             if !peer_network_is_private && let Err(error) = self.check_peer_ports().await {
-                return Err(self.refuse(&target_of(&command), error, time_left).await);
+                return Err(self.registry.refuse(&target_of(&command), error, time_left).await);
             }
         } else if let Err(error) = self.check_all_may_open().await {
             let manage_access = Permission::Cluster(ClusterAction::ManageAccess);
-            self.authorize_write(&manage_access.into(), &deadline).await?;
-            return Err(self.refuse(&target_of(&command), error, time_left).await);
+            self.registry.authorize_write(&manage_access.into(), &deadline).await?;
+            return Err(self.registry.refuse(&target_of(&command), error, time_left).await);
         }
-        self.write(&command, Retry::Idempotent, &deadline, changed).await
+        self.registry
+            .write(&command, Retry::Idempotent, &deadline, changed)
+            .await
     }
 
     /// Creates a role, or replaces its rules, if the condition holds. Returns whether anything changed.
     /// Removing the last way to administer the cluster needs `force`.
     pub async fn set_role(
-        &self,
+        self,
         role: Role,
         condition: Option<RoleCondition>,
         force: bool,
@@ -188,33 +219,36 @@ impl CallerRegistry {
             Some(condition) => Command::SetRoleIf(role, condition.digest()),
             None => Command::SetRole { role },
         };
-        let deadline = self.shared.deadline(time_left);
-        let caller = self.with_force(force);
+        let deadline = self.registry.shared.deadline(time_left);
+        let caller = self.registry.with_force(force);
         caller.write(&command, Retry::Idempotent, &deadline, changed).await
     }
 
     /// Deletes a role that no token has. Returns whether it existed.
-    pub async fn delete_role(&self, name: RoleName, time_left: Duration) -> Result<WithHeader<bool>, Error> {
+    pub async fn delete_role(self, name: RoleName, time_left: Duration) -> Result<WithHeader<bool>, Error> {
         let command = Command::DeleteRole { name };
-        let deadline = self.shared.deadline(time_left);
-        self.write(&command, Retry::NotIdempotent, &deadline, removed).await
+        let deadline = self.registry.shared.deadline(time_left);
+        self.registry
+            .write(&command, Retry::NotIdempotent, &deadline, removed)
+            .await
     }
 
     /// Lists the roles by name, including the built-in one.
-    pub async fn list_roles(&self, time_left: Duration) -> Result<WithHeader<Vec<Role>>, Error> {
+    pub async fn list_roles(self, time_left: Duration) -> Result<WithHeader<Vec<Role>>, Error> {
         let permission = Permission::Cluster(ClusterAction::ManageAccess);
-        self.read(permission, Consistency::Linearizable, time_left, |state, _| {
-            let mut roles: Vec<Role> = state.access().roles().cloned().chain([Role::admin()]).collect();
-            roles.sort_by(|one, other| one.name().cmp(other.name()));
-            roles
-        })
-        .await
+        self.registry
+            .read(permission, Consistency::Linearizable, time_left, |state, _| {
+                let mut roles: Vec<Role> = state.access().roles().cloned().chain([Role::admin()]).collect();
+                roles.sort_by(|one, other| one.name().cmp(other.name()));
+                roles
+            })
+            .await
     }
 
     /// Creates a token, with a random text unless the caller has `chosen` one. Returns it with its text, which is not
     /// stored. A chosen token that exists with these roles stays unchanged.
     pub async fn create_token(
-        &self,
+        self,
         chosen: Option<TokenText>,
         roles: BTreeSet<RoleName>,
         description: TokenDescription,
@@ -222,23 +256,32 @@ impl CallerRegistry {
         time_left: Duration,
     ) -> Result<WithHeader<(Token, TokenText, Effect)>, Error> {
         let text = chosen.unwrap_or_else(|| {
-            let mut secrets = self.shared.secrets.lock();
+            let mut secrets = self.registry.shared.secrets.lock();
             TokenText::new(TokenId::from_random(secrets.random()), secrets.random())
         });
-        let now_ms = self.shared.clock.wall_ms();
+        let now_ms = self.registry.shared.clock.wall_ms();
         let expires_at_ms = expires_after_ms.map(|after| now_ms.saturating_add(after.get()));
         let identity = (text.id(), hash_secret(&text));
         let token = Token::new(identity, roles, description, now_ms, expires_at_ms);
         let token = token.map_err(Rejection::from)?;
         let command = Command::CreateToken { token: token.clone() };
-        let deadline = self.shared.deadline(time_left);
-        let (header, token, effect) = match self.write(&command, Retry::NotIdempotent, &deadline, changed).await {
+        let deadline = self.registry.shared.deadline(time_left);
+        let (header, token, effect) = match self
+            .registry
+            .write(&command, Retry::NotIdempotent, &deadline, changed)
+            .await
+        {
             Ok(created) => (created.header, token, created.value),
             Err(Error::Rejected(Rejection::TokenExists)) => {
-                let view = self.shared.reader.read(Consistency::Linearizable, &deadline).await?;
+                let view = self
+                    .registry
+                    .shared
+                    .reader
+                    .read(Consistency::Linearizable, &deadline)
+                    .await?;
                 let stored = view.state.access().token(token.id).ok_or(Rejection::TokenExists)?;
                 check_same_token(stored, &token)?;
-                (self.header(&view), Token::clone(stored), Effect::Unchanged)
+                (self.registry.header(&view), Token::clone(stored), Effect::Unchanged)
             }
             Err(error) => return Err(error),
         };
@@ -249,7 +292,7 @@ impl CallerRegistry {
     /// Stores a token with the secret of another system, under a random id. An earlier import keeps its id, and gets
     /// other roles or another expiry only if the request `replaces` them.
     pub async fn import_token(
-        &self,
+        self,
         secret: &TokenSecret,
         roles: BTreeSet<RoleName>,
         description: TokenDescription,
@@ -257,19 +300,23 @@ impl CallerRegistry {
         replaces: bool,
         time_left: Duration,
     ) -> Result<WithHeader<(Token, Effect)>, Error> {
-        let (hash, deadline) = (hash_imported(secret), self.shared.deadline(time_left));
+        let (hash, deadline) = (hash_imported(secret), self.registry.shared.deadline(time_left));
         // Repeats until the deadline while concurrent requests import the same secret first.
         loop {
             let permission = Permission::Cluster(ClusterAction::ManageAccess);
             let (view, _) = self
+                .registry
                 .authorize_read(permission, Consistency::Linearizable, &deadline)
                 .await?;
             let stored = view.state.access().imported_token(hash).cloned();
             let (id, created_at_ms) = if let Some(stored) = &stored {
                 (stored.id, stored.created_at_ms)
             } else {
-                let mut secrets = self.shared.secrets.lock();
-                (TokenId::from_random(secrets.random()), self.shared.clock.wall_ms())
+                let mut secrets = self.registry.shared.secrets.lock();
+                (
+                    TokenId::from_random(secrets.random()),
+                    self.registry.shared.clock.wall_ms(),
+                )
             };
             let token = Token::new(
                 (id, hash),
@@ -282,7 +329,11 @@ impl CallerRegistry {
             let differs = |stored: &Token| *stored.roles() != roles || stored.expires_at_ms != expires_at_ms;
             let is_different = stored.as_deref().is_some_and(differs);
             let command = Command::Consul(Box::new(ConsulCommand::ImportToken(token.clone(), replaces)));
-            match self.write(&command, Retry::NotIdempotent, &deadline, changed).await {
+            match self
+                .registry
+                .write(&command, Retry::NotIdempotent, &deadline, changed)
+                .await
+            {
                 Ok(WithHeader { header, value: effect }) => {
                     let kept = stored.filter(|_| effect == Effect::Unchanged && !is_different);
                     let value = (kept.as_deref().cloned().unwrap_or(token), effect);
@@ -301,17 +352,18 @@ impl CallerRegistry {
 
     /// Lists the tokens by id. Also returns the last one of the page, if more follow.
     pub async fn list_tokens(
-        &self,
+        self,
         page: &PageRequest<TokenId>,
         time_left: Duration,
     ) -> Result<WithHeader<(Vec<ListedToken>, Option<TokenId>)>, Error> {
-        let deadline = self.shared.deadline(time_left);
-        let size = page.size.clamp(1, self.shared.limits.page_size_max);
+        let deadline = self.registry.shared.deadline(time_left);
+        let size = page.size.clamp(1, self.registry.shared.limits.page_size_max);
         let permission = Permission::Cluster(ClusterAction::ManageAccess);
         let (view, _) = self
+            .registry
             .authorize_read(permission, Consistency::Linearizable, &deadline)
             .await?;
-        let uses = &self.shared.token_uses;
+        let uses = &self.registry.shared.token_uses;
         let observed_since_ms = uses.copy_from_peers(&deadline).await.observed_since_ms;
         let mut tokens = view.state.access().tokens_after(page.after);
         let listed = tokens.by_ref().take(size).map(|token| ListedToken {
@@ -322,29 +374,29 @@ impl CallerRegistry {
         let listed: Vec<ListedToken> = listed.collect();
         let next = tokens.next().and(listed.last()).map(|last| last.token.id);
         Ok(WithHeader {
-            header: self.header(&view),
+            header: self.registry.header(&view),
             value: (listed, next),
         })
     }
 
     /// Revokes a token. Returns whether it existed. Removing the last way to administer the cluster needs `force`.
-    pub async fn revoke_token(&self, id: TokenId, force: bool, time_left: Duration) -> Result<WithHeader<bool>, Error> {
+    pub async fn revoke_token(self, id: TokenId, force: bool, time_left: Duration) -> Result<WithHeader<bool>, Error> {
         let command = Command::RevokeToken { id };
-        let deadline = self.shared.deadline(time_left);
-        let caller = self.with_force(force);
+        let deadline = self.registry.shared.deadline(time_left);
+        let caller = self.registry.with_force(force);
         caller.write(&command, Retry::NotIdempotent, &deadline, removed).await
     }
 
     /// Fails with the members that do not serve while access is open. One that does not respond stays closed.
-    async fn check_all_may_open(&self) -> Result<(), Error> {
-        let mut members = self.shared.membership.versions().await;
+    async fn check_all_may_open(self) -> Result<(), Error> {
+        let mut members = self.registry.shared.membership.versions().await;
         members.retain(|member| member.report.as_ref().is_ok_and(|report| report.refuses_open_access));
         if members.is_empty() {
             return Ok(());
         }
         let labels = members
             .iter()
-            .map(|member| format!("member {}", self.shared.consensus.label(member.id)));
+            .map(|member| format!("member {}", self.registry.shared.consensus.label(member.id)));
         Err(refused(&format!(
             "open access needs `insecure`, and no `enforce_access`, on all members: change the configuration of {}",
             labels.collect::<Vec<_>>().join(", ")
@@ -352,9 +404,11 @@ impl CallerRegistry {
     }
 
     /// Fails with the members that accept plain text on their peer port.
-    async fn check_peer_ports(&self) -> Result<(), Error> {
+    async fn check_peer_ports(self) -> Result<(), Error> {
         let ports = self.peer_ports(Duration::MAX).await;
-        let labelled = ports.iter().map(|(id, port)| (self.shared.consensus.label(*id), port));
+        let labelled = ports
+            .iter()
+            .map(|(id, port)| (self.registry.shared.consensus.label(*id), port));
         let open = labelled.filter_map(|(id, port)| match port {
             Ok(true) => None,
             Ok(false) => Some(format!("member {id} accepts plain text on its peer port")),
@@ -371,8 +425,8 @@ impl CallerRegistry {
         )))
     }
 
-    async fn peer_ports(&self, limit: Duration) -> Vec<(MemberId, Result<bool, String>)> {
-        let members = self.shared.membership.versions_within(limit).await;
+    async fn peer_ports(self, limit: Duration) -> Vec<(MemberId, Result<bool, String>)> {
+        let members = self.registry.shared.membership.versions_within(limit).await;
         let ports = members.into_iter().map(|member| {
             let port = member.report.map(|report| report.is_peer_port_secure);
             (member.id, port)

@@ -6,7 +6,8 @@ use quorate_consensus::{Consensus, Problem, ProblemKind, runtime::sleep_to_tick}
 use quorate_model::{Clock, ClusterAction, Permission, Token};
 use quorate_state::Command;
 
-use crate::{CallerRegistry, TaskPolicy, Tasks, registry::Shared, status::problems::expiry_text};
+use crate::AccessRequests;
+use crate::{TaskPolicy, Tasks, registry::Shared, status::problems::expiry_text};
 
 /// A token in use is a problem from this time before its expiry on. The alert rule has the same limit.
 const WARNING_MS: u64 = 7 * 24 * 3_600_000;
@@ -61,12 +62,12 @@ impl Shared {
     }
 }
 
-impl CallerRegistry {
+impl AccessRequests<'_> {
     /// The problems of tokens, for a caller that may read the cluster. Descriptions need `access-manage`.
-    pub(crate) fn token_problems(&self) -> Vec<Problem> {
-        let grants = self.grants(&self.shared.consensus.view());
+    pub(crate) fn token_problems(self) -> Vec<Problem> {
+        let grants = self.registry.grants(&self.registry.shared.consensus.view());
         let may_list = grants.allows(&Permission::Cluster(ClusterAction::ManageAccess).into());
-        let problems = self.shared.expiring_tokens().into_iter().map(|(token, left)| {
+        let problems = self.registry.shared.expiring_tokens().into_iter().map(|(token, left)| {
             let id = token.id;
             let name = match token.description.as_str() {
                 description if may_list && !description.is_empty() => format!("{id} ({description:?})"),

@@ -6,9 +6,10 @@ use async_recursion::async_recursion as boxed;
 use quorate_model::Lifetime;
 use quorate_state::{AtomicBatch, Command, Condition, Effect, Mutation, MutationOutcome, Outcome, Rejection};
 
-use crate::{CallerRegistry, Done, Error, WithHeader, admission::check_certificates, route::Retry};
+use crate::CatalogWrites;
+use crate::{Done, Error, WithHeader, admission::check_certificates, route::Retry};
 
-impl CallerRegistry {
+impl CatalogWrites<'_> {
     /// Applies all operations in one log entry, or none. Returns the result of each mutation.
     ///
     /// A condition on an instance needs no permission of its own, and reveals whether the instance exists. Front ends
@@ -20,7 +21,7 @@ impl CallerRegistry {
                 check_certificates(spec)?;
             }
         }
-        let deadline = self.shared.deadline(time_left);
+        let deadline = self.registry.shared.deadline(time_left);
         let retry = batch.key.map_or(Retry::NotIdempotent, |_| Retry::Idempotent);
         let command = Command::Atomic(Box::new(batch.clone()));
         let items = |outcome| {
@@ -30,7 +31,7 @@ impl CallerRegistry {
                 None
             }
         };
-        let WithHeader { header, value } = self.write(&command, retry, &deadline, items).await?;
+        let WithHeader { header, value } = self.registry.write(&command, retry, &deadline, items).await?;
         let value: Vec<Done> = value
             .into_iter()
             .enumerate()
@@ -52,7 +53,7 @@ impl CallerRegistry {
         });
         let own_leases: Vec<_> = own_leases.collect();
         if !own_leases.is_empty() {
-            let _renewed = self.renew_authorized(own_leases, &deadline).await;
+            let _renewed = self.registry.leases().renew_authorized(own_leases, &deadline).await;
         }
         Ok(WithHeader { header, value })
     }

@@ -6,6 +6,7 @@ use async_recursion::async_recursion as boxed;
 use quorate_model::RequestKey;
 use quorate_state::Mutation;
 
+use crate::CatalogWrites;
 use crate::{
     BatchOutcomes, CallerRegistry, Error, WithHeader,
     access::{Needs, target_of_mutation},
@@ -25,7 +26,7 @@ struct BatchAuthorizer<'a> {
     deadline: &'a Deadline,
 }
 
-impl CallerRegistry {
+impl CatalogWrites<'_> {
     /// Executes the mutations, which are identified by their positions in the request, and returns their outcomes.
     /// Returns an error if all of them fail for the same reason, and that reason concerns the whole request. Mutations
     /// of one instance are applied in order.
@@ -44,10 +45,10 @@ impl CallerRegistry {
             audit,
             clock,
             ..
-        } = &*self.shared;
-        let deadline = self.shared.deadline(time_left);
+        } = &*self.registry.shared;
+        let deadline = self.registry.shared.deadline(time_left);
         let authorizer = BatchAuthorizer {
-            registry: self,
+            registry: self.registry,
             request_key,
             deadline: &deadline,
         };
@@ -73,13 +74,13 @@ impl CallerRegistry {
         refused.extend(without_capacity);
         let packed = self.pack(accepted, request_key)?;
         let audit = audit
-            .begin(&self.caller, clock.wall_ms(), || targets, &deadline)
+            .begin(&self.registry.caller, clock.wall_ms(), || targets, &deadline)
             .await?;
         let context = BatchContext {
             route,
             gate,
-            consensus: &self.shared.consensus,
-            caller: self.caller_key(),
+            consensus: &self.registry.shared.consensus,
+            caller: self.registry.caller_key(),
             authorizer: &authorizer,
             request_key,
             deadline: &deadline,
@@ -93,9 +94,9 @@ impl CallerRegistry {
             },
         );
         if let Some(error) = common_failure(&outcomes) {
-            return Err(self.shared.with_silent_members(error.clone()));
+            return Err(self.registry.shared.with_silent_members(error.clone()));
         }
-        let mut header = self.header(&self.shared.reader.current_view());
+        let mut header = self.registry.header(&self.registry.shared.reader.current_view());
         header.revision = revision.unwrap_or(header.revision);
         header.staleness = None;
         Ok(WithHeader {
@@ -104,8 +105,8 @@ impl CallerRegistry {
         })
     }
 
-    fn pack(&self, mutations: Entry, request_key: Option<RequestKey>) -> Result<PackedBatch, Error> {
-        let packer = Packer::new(request_key, self.shared.limits.command_len_max);
+    fn pack(self, mutations: Entry, request_key: Option<RequestKey>) -> Result<PackedBatch, Error> {
+        let packer = Packer::new(request_key, self.registry.shared.limits.command_len_max);
         let packer = packer.map_err(|error| Error::Internal {
             problem: format!("a batch cannot be encoded: {error}"),
         })?;
@@ -117,7 +118,7 @@ impl CallerRegistry {
     /// Accepts all of them if the batch removes an instance, which frees capacity, or if it has a request key: its
     /// mutations may have been applied before.
     async fn reject_without_capacity(
-        &self,
+        self,
         mutations: Entry,
         request_key: Option<RequestKey>,
         deadline: &Deadline,
@@ -126,7 +127,7 @@ impl CallerRegistry {
         if request_key.is_some() || mutations.iter().any(|(_, mutation)| frees_capacity(mutation)) {
             return Ok((mutations, BatchOutcomes::new()));
         }
-        reject_without_capacity(mutations, &self.shared.reader, deadline).await
+        reject_without_capacity(mutations, &self.registry.shared.reader, deadline).await
     }
 }
 

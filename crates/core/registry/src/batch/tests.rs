@@ -13,7 +13,7 @@ use quorate_state::{Authorization, Command, Mutation, Outcome, State};
 use super::*;
 use crate::{
     CallerKey, Limits,
-    admission::{Cost, Gate},
+    admission::Gate,
     route::Route,
     testing::{ScriptedConsensus, deadline},
 };
@@ -279,7 +279,12 @@ async fn batch_is_not_started_while_others_use_the_whole_limit() {
     });
     let limit = deadline(Duration::from_secs(1));
     let command = Command::Mutate(deregister(0));
-    let prepared = gate.prepare(CallerKey::Unknown, &command, Authorization::default(), &State::default());
+    let prepared = gate.prepare(
+        CallerKey::Unknown,
+        &command,
+        Authorization::default(),
+        &State::default(),
+    );
     let _admission = gate.reserve(prepared.unwrap().1, &limit).await.unwrap();
     let BatchRun { outcomes, .. } = run_with(&gate, &script, two_waves(), None).await;
     assert!(

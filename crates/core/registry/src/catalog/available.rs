@@ -9,12 +9,13 @@ use quorate_model::{Consistency, Filter, PageRequest, ResolvedInstance, ServiceK
 use quorate_state::{EffectiveStates, Service};
 
 use super::reads::read_service;
-use crate::{CallerRegistry, Error, InstancePage, WithHeader, catalog::selection::select_with};
+use crate::CatalogReads;
+use crate::{Error, InstancePage, WithHeader, catalog::selection::select_with};
 
 /// The available instances of a service at the time of a read.
 #[derive(Debug, Clone)]
 pub enum AvailableInstances {
-    /// Derived from this state by [`CallerRegistry::available_instances`]. The response can be cached.
+    /// Derived from this state by `CatalogReads::available_instances`. The response can be cached.
     Cacheable(ServiceState),
     /// The response depends on the time, and cannot be cached.
     Uncacheable(InstancePage),
@@ -37,38 +38,39 @@ pub struct ServiceVersion {
     load_changes: u64,
 }
 
-// === impl CallerRegistry ===
+// === impl CatalogReads ===
 
-impl CallerRegistry {
-    /// Returns the available instances of a service, as [`CallerRegistry::resolve`] does without a filter.
+impl CatalogReads<'_> {
+    /// Returns the available instances of a service, as `CatalogReads::resolve` does without a filter.
     pub async fn find_available(
-        &self,
+        self,
         key: &ServiceKey,
         consistency: Consistency,
         time_left: Duration,
     ) -> Result<WithHeader<AvailableInstances>, Error> {
-        self.read(read_service(key), consistency, time_left, |state, grants| {
-            self.count_lookup(key, None);
-            let service = state.service(key).filter(|_| !state.may_be_guarded(key));
-            if let Some(service) = service {
-                return AvailableInstances::Cacheable(ServiceState {
-                    service,
-                    effective_states: state.effective_states(key),
-                    load_changes: *self.load_changes().borrow(),
-                });
-            }
-            let all = PageRequest {
-                size: usize::MAX,
-                after: None,
-            };
-            let max = limits::INSTANCES_PER_SERVICE_MAX;
-            AvailableInstances::Uncacheable(self.instances(state, grants, key, &Filter::default(), &all, max))
-        })
-        .await
+        self.registry
+            .read(read_service(key), consistency, time_left, |state, grants| {
+                self.registry.lookups().count_lookup(key, None);
+                let service = state.service(key).filter(|_| !state.may_be_guarded(key));
+                if let Some(service) = service {
+                    return AvailableInstances::Cacheable(ServiceState {
+                        service,
+                        effective_states: state.effective_states(key),
+                        load_changes: *self.registry.leases().load_changes().borrow(),
+                    });
+                }
+                let all = PageRequest {
+                    size: usize::MAX,
+                    after: None,
+                };
+                let max = limits::INSTANCES_PER_SERVICE_MAX;
+                AvailableInstances::Uncacheable(self.instances(state, grants, key, &Filter::default(), &all, max))
+            })
+            .await
     }
 
     /// The available instances in this state of a service, by id.
-    pub fn available_instances(&self, state: &ServiceState) -> Vec<ResolvedInstance> {
+    pub fn available_instances(self, state: &ServiceState) -> Vec<ResolvedInstance> {
         let ServiceState {
             service,
             effective_states,
@@ -76,7 +78,7 @@ impl CallerRegistry {
         } = state;
         let mut instances: Vec<ResolvedInstance> =
             select_with(effective_states.clone(), service.instances(), &Filter::default()).collect();
-        self.shared.fill_loads(&mut instances);
+        self.registry.shared.fill_loads(&mut instances);
         instances
     }
 }

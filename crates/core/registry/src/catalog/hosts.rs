@@ -9,7 +9,8 @@ use quorate_model::{
 use quorate_state::{Exemption, Mutation, State};
 
 use super::search::select;
-use crate::{CallerRegistry, Done, Error, Laggard, WithHeader};
+use crate::OperatorRequests;
+use crate::{Done, Error, Laggard, WithHeader};
 
 /// The result of the change of a host.
 #[derive(Debug, Default)]
@@ -35,17 +36,20 @@ pub struct InstanceChanged {
     pub outcome: Result<Done, Error>,
 }
 
-impl CallerRegistry {
+impl OperatorRequests<'_> {
     /// Writes each instance of a host that the caller may read. A refusal does not affect the other instances.
     pub async fn set_host_availability(
-        &self,
+        self,
         change: &HostChange,
         time_left: Duration,
     ) -> Result<WithHeader<HostChanged>, Error> {
-        let deadline = self.shared.deadline(time_left);
-        let (view, grants) = (self.authorize_read(Permission::Token, Consistency::Linearizable, &deadline)).await?;
+        let deadline = self.registry.shared.deadline(time_left);
+        let (view, grants) = (self
+            .registry
+            .authorize_read(Permission::Token, Consistency::Linearizable, &deadline))
+        .await?;
         let found = select(&view.state, &grants.readable(), |it| is_on_host(it, change)).await;
-        let mut header = self.header(&view);
+        let mut header = self.registry.header(&view);
         drop(view);
         let is_selected = |it: &ResolvedInstance| change.all_namespaces || it.key().namespace == change.namespace;
         let (selected, mut others): (Vec<_>, Vec<_>) = found.into_iter().partition(is_selected);
@@ -63,7 +67,11 @@ impl CallerRegistry {
         };
         for chunk in selected.chunks(BATCH_ITEMS_MAX) {
             let mutations = (0..).zip(chunk.iter().map(|instance| mutation(instance, change)));
-            let written = self.write_batch(mutations.collect(), None, deadline.left()?).await?;
+            let written = self
+                .registry
+                .writes()
+                .write_batch(mutations.collect(), None, deadline.left()?)
+                .await?;
             header = written.header;
             let outcomes = chunk.iter().zip(written.value.into_values());
             value.instances.extend(outcomes.map(|(instance, outcome)| {
@@ -80,7 +88,7 @@ impl CallerRegistry {
     }
 
     /// Keeps a barrier incomplete, if an override takes a whole zone out that has traffic in other namespaces.
-    pub async fn laggard_of_zone(&self, target: &AnyOverrideTarget) -> Option<Laggard> {
+    pub async fn laggard_of_zone(self, target: &AnyOverrideTarget) -> Option<Laggard> {
         let AnyOverrideTarget::InstanceOrZone(OverrideTarget::ZoneOut {
             namespace,
             service: None,
@@ -94,15 +102,15 @@ impl CallerRegistry {
                 && it.key().namespace != *namespace
                 && !State::is_node_record(it.key())
         };
-        let state = self.shared.consensus.view();
-        let others = select(&state, &self.grants(&state).readable(), is_outside).await;
+        let state = self.registry.shared.consensus.view();
+        let others = select(&state, &self.registry.grants(&state).readable(), is_outside).await;
         self.remaining_traffic("the zone", &others)
     }
 
-    fn remaining_traffic(&self, place: &str, others: &[ResolvedInstance]) -> Option<Laggard> {
+    fn remaining_traffic(self, place: &str, others: &[ResolvedInstance]) -> Option<Laggard> {
         let first = others.iter().find(|instance| instance.gets_traffic())?.key();
         Some(Laggard {
-            member: self.shared.consensus.identity().member_id,
+            member: self.registry.shared.consensus.identity().member_id,
             session: None,
             problem: format!(
                 "{place} still gets traffic in other namespaces, such as for {first}: include them, as `--all-namespaces` does"

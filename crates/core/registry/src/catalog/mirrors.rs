@@ -33,28 +33,46 @@ pub struct OriginStatus {
     pub renewed_ago: Option<Duration>,
 }
 
+/// The requests about the copies of mirrors.
+#[derive(Debug, Clone, Copy)]
+pub struct MirrorRequests<'a> {
+    pub(crate) registry: &'a CallerRegistry,
+}
+
 impl CallerRegistry {
+    /// The requests about the copies of mirrors.
+    pub fn mirrors(&self) -> MirrorRequests<'_> {
+        MirrorRequests { registry: self }
+    }
+}
+
+impl MirrorRequests<'_> {
     /// Refuses a caller that has no rule for mirrors.
-    pub async fn authorize_mirror(&self, time_left: Duration) -> Result<(), Error> {
-        let deadline = self.deadline(time_left);
-        let authorized = self.authorize_read(MirrorPermission::Any, Consistency::Stale, &deadline);
+    pub async fn authorize_mirror(self, time_left: Duration) -> Result<(), Error> {
+        let deadline = self.registry.deadline(time_left);
+        let authorized = self
+            .registry
+            .authorize_read(MirrorPermission::Any, Consistency::Stale, &deadline);
         authorized.await.map(drop)
     }
 
     /// Applies the changes in one log entry, and returns the copies that were refused. A refused removal fails the
     /// whole request: the mirror must not confirm that its copies are current while a wrong one stays.
     pub async fn write_copies(
-        &self,
+        self,
         origin: Origin,
         namespace: NamespaceName,
         changes: Vec<CopyChange>,
         process: Option<u64>,
         time_left: Duration,
     ) -> Result<WithHeader<Vec<(CopyChange, Error)>>, Error> {
-        let deadline = self.deadline(time_left);
+        let deadline = self.registry.deadline(time_left);
         let permission = MirrorPermission::InNamespace(origin.name.clone(), namespace.clone());
-        let (view, _) = self.authorize_read(permission, Consistency::Stale, &deadline).await?;
-        let header = self.header(&view);
+        let (view, _) = self
+            .registry
+            .authorize_read(permission, Consistency::Stale, &deadline)
+            .await?;
+        let header = self.registry.header(&view);
         drop(view);
 
         let mut write = self.empty_write(origin, namespace);
@@ -62,7 +80,7 @@ impl CallerRegistry {
             write.writer = CopyWriter::Process(process);
         }
         let needs: Vec<Needs> = changes.iter().map(|change| Needs::of_copy(&write, change)).collect();
-        let (verdicts, _) = self.authorize_each(&needs, &deadline).await?;
+        let (verdicts, _) = self.registry.authorize_each(&needs, &deadline).await?;
         let mut refused = Vec::new();
         for (change, verdict) in changes.into_iter().zip(verdicts) {
             match verdict {
@@ -77,26 +95,30 @@ impl CallerRegistry {
 
         let accepted = write.changes.clone();
         let command = Command::WriteCopies(Box::new(write));
-        self.write(&command, Retry::Idempotent, &deadline, |outcome| {
-            let Outcome::Batch(items) = outcome else { return None };
-            let rejected = accepted.into_iter().zip(items);
-            refused.extend(rejected.filter_map(|(change, item)| Some((change, item.err()?.into()))));
-            Some(refused)
-        })
-        .await
+        self.registry
+            .write(&command, Retry::Idempotent, &deadline, |outcome| {
+                let Outcome::Batch(items) = outcome else { return None };
+                let rejected = accepted.into_iter().zip(items);
+                refused.extend(rejected.filter_map(|(change, item)| Some((change, item.err()?.into()))));
+                Some(refused)
+            })
+            .await
     }
 
     /// Changes or renews the claim of an origin. Only a change needs a log entry, and the rule for all copies.
     pub async fn claim_origin(
-        &self,
+        self,
         origin: OriginName,
         namespace: NamespaceName,
         request: ClaimRequest,
         time_left: Duration,
     ) -> Result<WithHeader<ClaimStatus>, Error> {
-        let deadline = self.deadline(time_left);
+        let deadline = self.registry.deadline(time_left);
         let permission = || MirrorPermission::InNamespace(origin.clone(), namespace.clone());
-        let (mut view, _) = (self.authorize_read(permission(), Consistency::Linearizable, &deadline)).await?;
+        let (mut view, _) = (self
+            .registry
+            .authorize_read(permission(), Consistency::Linearizable, &deadline))
+        .await?;
         let mut write = self.empty_write(Origin::new(origin.clone(), false), namespace.clone());
         if view.state.changes_claim(&write, &request) {
             if let Some(copies) = view.state.origin(&namespace, &origin) {
@@ -105,29 +127,35 @@ impl CallerRegistry {
             }
             write.writer = CopyWriter::Claiming(request.clone());
             self.write_claim(write.clone(), &deadline).await?;
-            (view, _) = (self.authorize_read(permission(), Consistency::Linearizable, &deadline)).await?;
+            (view, _) = (self
+                .registry
+                .authorize_read(permission(), Consistency::Linearizable, &deadline))
+            .await?;
         }
-        let (header, (value, lease)) = (self.header(&view), view.state.claim_status(&write, &request));
+        let (header, (value, lease)) = (self.registry.header(&view), view.state.claim_status(&write, &request));
         drop(view);
         if let Some(id) = lease.filter(|_| request.action != ClaimAction::Observe) {
-            self.renew_authorized(vec![(id, None)], &deadline).await?;
+            self.registry
+                .leases()
+                .renew_authorized(vec![(id, None)], &deadline)
+                .await?;
         }
         Ok(WithHeader { header, value })
     }
 
-    fn empty_write(&self, origin: Origin, namespace: NamespaceName) -> CopyWrite {
+    fn empty_write(self, origin: Origin, namespace: NamespaceName) -> CopyWrite {
         CopyWrite {
             origin,
             namespace,
             changes: Vec::new(),
-            written_at_ms: self.shared.clock.wall_ms(),
+            written_at_ms: self.registry.shared.clock.wall_ms(),
             writer: CopyWriter::Unnamed,
         }
     }
 
-    async fn write_claim(&self, write: CopyWrite, deadline: &Deadline) -> Result<(), Error> {
+    async fn write_claim(self, write: CopyWrite, deadline: &Deadline) -> Result<(), Error> {
         let command = Command::WriteCopies(Box::new(write));
-        let written = self.write(&command, Retry::Idempotent, deadline, |outcome| {
+        let written = self.registry.write(&command, Retry::Idempotent, deadline, |outcome| {
             matches!(outcome, Outcome::Batch(_)).then_some(())
         });
         written.await.map(drop)
@@ -136,35 +164,41 @@ impl CallerRegistry {
     /// Returns a page of the copies of an origin, as they were written. Refuses a caller that may not mirror one of
     /// them, because it could not remove that copy. Also returns the number of all its copies.
     pub async fn list_copies(
-        &self,
+        self,
         origin: &OriginName,
         namespace: &NamespaceName,
         after: Option<&InstanceKey>,
         time_left: Duration,
     ) -> Result<WithHeader<(FoundInstances, usize)>, Error> {
-        let deadline = self.deadline(time_left);
+        let deadline = self.registry.deadline(time_left);
         let permission = MirrorPermission::InNamespace(origin.clone(), namespace.clone());
-        let (view, _) = (self.authorize_read(permission, Consistency::Linearizable, &deadline)).await?;
+        let (view, _) = (self
+            .registry
+            .authorize_read(permission, Consistency::Linearizable, &deadline))
+        .await?;
         let value = copies_after(&view.state, origin, namespace, after);
         let mut services: Vec<&ServiceName> = value.instances.iter().map(|copy| &copy.key().service).collect();
         services.dedup();
         self.authorize_copies(origin, namespace, services, &deadline).await?;
         let value = (value, view.state.origin(namespace, origin).map_or(0, |it| it.count));
-        let header = self.header(&view);
+        let header = self.registry.header(&view);
         Ok(WithHeader { header, value })
     }
 
     /// Renews the leases of all copies of an origin in a namespace. The caller must be allowed to mirror all of them.
     pub async fn renew_copies(
-        &self,
+        self,
         origin: &OriginName,
         namespace: &NamespaceName,
         time_left: Duration,
     ) -> Result<Header, Error> {
-        let deadline = self.deadline(time_left);
+        let deadline = self.registry.deadline(time_left);
         let permission = MirrorPermission::InNamespace(origin.clone(), namespace.clone());
         // A member that lags behind would omit the newest leases.
-        let (view, _) = (self.authorize_read(permission, Consistency::Linearizable, &deadline)).await?;
+        let (view, _) = (self
+            .registry
+            .authorize_read(permission, Consistency::Linearizable, &deadline))
+        .await?;
         let mut leases = Vec::new();
         if let Some(copies) = view.state.origin(namespace, origin) {
             let services = copies.services_from(ServiceName::lowest()).collect();
@@ -176,17 +210,20 @@ impl CallerRegistry {
                 self.write_claim(write, &deadline).await?;
             }
         }
-        let header = self.header(&view);
+        let header = self.registry.header(&view);
         drop(view);
         for chunk in leases.chunks(limits::LEASES_PER_FRAME_MAX) {
-            self.renew_authorized(chunk.to_vec(), &deadline).await?;
+            self.registry
+                .leases()
+                .renew_authorized(chunk.to_vec(), &deadline)
+                .await?;
         }
         Ok(header)
     }
 
     /// Refuses a caller that may not mirror one of these services.
     async fn authorize_copies(
-        &self,
+        self,
         origin: &OriginName,
         namespace: &NamespaceName,
         services: Vec<&ServiceName>,
@@ -198,13 +235,13 @@ impl CallerRegistry {
             .map(|key| (key.clone(), MirrorPermission::Service(origin.clone(), key).into()))
             .collect();
         let covering = MirrorPermission::InNamespace(origin.clone(), namespace.clone());
-        self.authorize_found(found, covering.into(), deadline).await
+        self.registry.authorize_found(found, covering.into(), deadline).await
     }
 
     /// Checks that the caller may wait for the propagation of copies, and that the cluster has reached the position of
     /// their write. Returns a header with that position.
     pub async fn find_written_copies(
-        &self,
+        self,
         origin: OriginName,
         service: ServiceKey,
         (epoch, revision): (Epoch, Revision),
@@ -213,20 +250,24 @@ impl CallerRegistry {
         let permission = MirrorPermission::Service(origin, service);
         let epoch = (epoch != Epoch::ZERO).then_some(epoch);
         let consistency = Consistency::AtLeast { epoch, revision };
-        let (view, _) = (self.authorize_read(permission, consistency, &self.deadline(time_left))).await?;
+        let (view, _) = (self
+            .registry
+            .authorize_read(permission, consistency, &self.registry.deadline(time_left)))
+        .await?;
         Ok(Header {
             revision,
-            ..self.header(&view)
+            ..self.registry.header(&view)
         })
     }
 
     /// Lists the origins that have copies. Requires the permission to read the cluster.
-    pub async fn list_origins(&self, time_left: Duration) -> Result<WithHeader<Vec<OriginStatus>>, Error> {
+    pub async fn list_origins(self, time_left: Duration) -> Result<WithHeader<Vec<OriginStatus>>, Error> {
         let permission = Permission::Cluster(ClusterAction::Read);
-        self.read(permission, Consistency::Stale, time_left, |state, _| {
-            self.shared.origins(state)
-        })
-        .await
+        self.registry
+            .read(permission, Consistency::Stale, time_left, |state, _| {
+                self.registry.shared.origins(state)
+            })
+            .await
     }
 }
 

@@ -9,6 +9,7 @@ use std::{
 use quorate_model::{Consistency, Permission, ResolvedInstance, Revision, ServiceKey};
 use quorate_state::{EffectiveStates, Service};
 
+use crate::CatalogReads;
 use crate::{CallerRegistry, Error, ReadableCatalog, WithHeader};
 
 /// Identifies the instances of a service and their effective states, without retaining them. Loads and the remaining
@@ -20,7 +21,7 @@ pub struct InstancesVersion {
     effective_states: EffectiveStates,
 }
 
-// === impl CallerRegistry ===
+// === impl CatalogReads ===
 
 impl CallerRegistry {
     /// The revision of this member's state.
@@ -56,6 +57,8 @@ impl CallerRegistry {
         Ok(WithHeader { header, value })
     }
 }
+
+impl CatalogReads<'_> {}
 
 // === impl ReadableCatalog ===
 

@@ -9,11 +9,12 @@ use quorate_model::{
 };
 use quorate_state::{Command, ConsulCommand, Effect, Outcome, Queries, QueryWrite};
 
-use crate::{CallerRegistry, Error, ReadableCatalog, WithHeader, route::Retry};
+use crate::OperatorRequests;
+use crate::{Error, ReadableCatalog, WithHeader, route::Retry};
 
-// === impl CallerRegistry ===
+// === impl OperatorRequests ===
 
-impl CallerRegistry {
+impl OperatorRequests<'_> {
     /// Stores a query, or deletes it if there is no definition. `expected` is the revision of its last change, or zero
     /// for a new query. Without it, the query must exist: otherwise there is no effect in the result.
     #[boxed]
@@ -24,8 +25,8 @@ impl CallerRegistry {
         expected: Option<Revision>,
         time_left: Duration,
     ) -> Result<WithHeader<Option<Effect>>, Error> {
-        let deadline = self.deadline(time_left);
-        let WithHeader { header, value } = self.read_catalog(Consistency::Linearizable, time_left).await?;
+        let deadline = self.registry.deadline(time_left);
+        let WithHeader { header, value } = self.registry.read_catalog(Consistency::Linearizable, time_left).await?;
         // A refusal would contain the name.
         let previous = value
             .all_queries()
@@ -49,7 +50,9 @@ impl CallerRegistry {
             };
             Some(Some(effect))
         };
-        self.write(&command, Retry::NotIdempotent, &deadline, effect).await
+        self.registry
+            .write(&command, Retry::NotIdempotent, &deadline, effect)
+            .await
     }
 }
 

@@ -57,141 +57,18 @@ fn shows_secrets(grants: &Grants, key: &ServiceKey) -> bool {
     grants.allows(&Permission::Service(ServiceAction::Register, key.clone()).into())
 }
 
-// === impl CallerRegistry ===
+// === impl CatalogReads ===
+
+/// The reads of instances and services.
+#[derive(Debug, Clone, Copy)]
+pub struct CatalogReads<'a> {
+    pub(crate) registry: &'a CallerRegistry,
+}
 
 impl CallerRegistry {
-    /// Returns one instance, and whether the caller may see the secrets of its checks.
-    pub async fn get_instance(
-        &self,
-        key: &InstanceKey,
-        consistency: Consistency,
-        time_left: Duration,
-    ) -> Result<WithHeader<(ResolvedInstance, bool)>, Error> {
-        let query = |state: &State, grants: &Grants| {
-            let instance = state.instance(key)?;
-            let standing = state.effective_states(&key.service_key()).effective_state(&instance);
-            Some((
-                ResolvedInstance { instance, standing },
-                shows_secrets(grants, &key.service_key()),
-            ))
-        };
-        let WithHeader { header, value } = self
-            .read(read_service(&key.service_key()), consistency, time_left, query)
-            .await?;
-        let mut value = value.ok_or(Rejection::NotFound)?;
-        self.shared.fill_loads(slice::from_mut(&mut value.0));
-        Ok(WithHeader { header, value })
-    }
-
-    /// Returns a page of the instances of a service that match `filter`. The page may have any size.
-    pub async fn resolve(
-        &self,
-        key: &ServiceKey,
-        filter: &Filter,
-        page: &PageRequest<InstanceId>,
-        consistency: Consistency,
-        time_left: Duration,
-    ) -> Result<WithHeader<InstancePage>, Error> {
-        self.read(read_service(key), consistency, time_left, |state, grants| {
-            if page.after.is_none() {
-                self.count_lookup(key, filter.version.as_ref());
-            }
-            self.instances(state, grants, key, filter, page, limits::INSTANCES_PER_SERVICE_MAX)
-        })
-        .await
-    }
-
-    /// Picks one of the instances of a service that match `filter`, by `policy`.
-    pub async fn pick(
-        &self,
-        key: &ServiceKey,
-        filter: &Filter,
-        policy: &Policy,
-        consistency: Consistency,
-        time_left: Duration,
-    ) -> Result<WithHeader<Picked>, Error> {
-        let draw = match policy {
-            Policy::RoundRobin => self.shared.pick_state.next_turn(&(key, filter)),
-            Policy::Random
-            | Policy::Weighted
-            | Policy::ConsistentHash(_)
-            | Policy::ZoneFirst { .. }
-            | Policy::LeastLoad => self.shared.pick_state.random(),
-        };
-        self.read(read_service(key), consistency, time_left, |state, _| {
-            self.count_lookup(key, filter.version.as_ref());
-            let service = state.service(key);
-            let mut matching: Vec<ResolvedInstance> = service
-                .as_deref()
-                .map_or_default(|service| select_instances(state, service, filter).collect());
-            if *policy == Policy::LeastLoad {
-                self.shared.fill_loads(&mut matching);
-            }
-            let index = pick(policy, matching.iter().map(Candidate::from), draw);
-            let mut instance = index.map(|index| matching.swap_remove(index));
-            if *policy != Policy::LeastLoad {
-                self.shared.fill_loads(instance.as_mut_slice());
-            }
-            Picked {
-                service_known: service.is_some(),
-                instance,
-            }
-        })
-        .await
-    }
-
-    /// Lists the services of a namespace that the caller may read.
-    pub async fn list_services(
-        &self,
-        namespace: &NamespaceName,
-        page: &PageRequest<ServiceName>,
-        consistency: Consistency,
-        time_left: Duration,
-    ) -> Result<WithHeader<ServicePage>, Error> {
-        let size_max = self.shared.limits.page_size_max;
-        self.read(Permission::Token, consistency, time_left, |state, grants| {
-            let readable = grants.readable();
-            let all = listed_services(state, namespace, page.after.as_ref()).filter(|key| readable.contains(key));
-            let (services, next) = page.paginate(size_max, all, |key| &key.service);
-            let services = services.into_iter().map(|key| {
-                let service = state.service(key);
-                ServiceSummary {
-                    name: key.service.clone(),
-                    instances: service.as_ref().map_or(0, |service| service.len()),
-                    available: service.map_or(0, |service| state.available_count(&service)),
-                    min_available: state.min_available(key),
-                }
-            });
-            ServicePage {
-                services: services.collect(),
-                next,
-            }
-        })
-        .await
-    }
-
-    /// Lists all instances of a service, including unavailable ones. Also returns whether the caller may see the
-    /// secrets of their checks.
-    pub async fn list_instances(
-        &self,
-        key: &ServiceKey,
-        page: &PageRequest<InstanceId>,
-        consistency: Consistency,
-        time_left: Duration,
-    ) -> Result<WithHeader<(InstancePage, bool)>, Error> {
-        let size_max = self.shared.limits.page_size_max;
-        let all_instances = Filter {
-            include: Include::All,
-            ..Filter::default()
-        };
-        self.read(read_service(key), consistency, time_left, |state, grants| {
-            if page.after.is_none() {
-                self.count_lookup(key, None);
-            }
-            let page = self.instances(state, grants, key, &all_instances, page, size_max);
-            (page, shows_secrets(grants, key))
-        })
-        .await
+    /// The reads of instances and services.
+    pub fn reads(&self) -> CatalogReads<'_> {
+        CatalogReads { registry: self }
     }
 
     /// The status of this member and its knowledge of the cluster. It works without a quorum, because it involves no
@@ -221,9 +98,9 @@ impl CallerRegistry {
             ..
         } = consensus.status();
         let own = consensus.identity().member_id;
-        let plain_text_peers = members
-            .iter()
-            .filter(|member| member.id != own && security.uses_plain_text(&consensus.address_in_use(member)));
+        let plain_text_peers = members.iter().filter(|member| {
+            member.id != own && security.uses_plain_text(&consensus.membership().address_in_use(member))
+        });
         let security = SecurityStatus {
             access_enforced: state.access().is_enforced(),
             client: security.client_listener(),
@@ -239,8 +116,11 @@ impl CallerRegistry {
             services: state.all_services().len(),
             instances: state.instance_count(),
             members,
-            read_only: consensus.read_only_reason(),
-            free_disk_bytes: consensus.disk_space(own).and_then(|space| space.free_bytes),
+            read_only: consensus.monitoring().read_only_reason(),
+            free_disk_bytes: consensus
+                .monitoring()
+                .disk_space(own)
+                .and_then(|space| space.free_bytes),
             backup_age_ms: state
                 .last_backup_ms()
                 .map(|at_ms| clock.wall_ms().saturating_sub(at_ms)),
@@ -255,10 +135,10 @@ impl CallerRegistry {
             zones: Vec::new(),
             has_details: true,
         };
-        let value = if self.may_read_cluster() {
+        let value = if self.members().may_read_cluster() {
             let mut problems = self.shared.problems(&value);
-            problems.extend(self.token_problems());
-            problems.extend(self.service_problems());
+            problems.extend(self.access().token_problems());
+            problems.extend(self.reads().service_problems());
             let zones = self.shared.zone_survival(&value, &problems);
             NodeStatus {
                 problems,
@@ -314,10 +194,151 @@ impl CallerRegistry {
         let header = self.header(&view);
         Ok(WithHeader { header, value })
     }
+}
+
+impl CatalogReads<'_> {
+    /// Returns one instance, and whether the caller may see the secrets of its checks.
+    pub async fn get_instance(
+        self,
+        key: &InstanceKey,
+        consistency: Consistency,
+        time_left: Duration,
+    ) -> Result<WithHeader<(ResolvedInstance, bool)>, Error> {
+        let query = |state: &State, grants: &Grants| {
+            let instance = state.instance(key)?;
+            let standing = state.effective_states(&key.service_key()).effective_state(&instance);
+            Some((
+                ResolvedInstance { instance, standing },
+                shows_secrets(grants, &key.service_key()),
+            ))
+        };
+        let WithHeader { header, value } = self
+            .registry
+            .read(read_service(&key.service_key()), consistency, time_left, query)
+            .await?;
+        let mut value = value.ok_or(Rejection::NotFound)?;
+        self.registry.shared.fill_loads(slice::from_mut(&mut value.0));
+        Ok(WithHeader { header, value })
+    }
+
+    /// Returns a page of the instances of a service that match `filter`. The page may have any size.
+    pub async fn resolve(
+        self,
+        key: &ServiceKey,
+        filter: &Filter,
+        page: &PageRequest<InstanceId>,
+        consistency: Consistency,
+        time_left: Duration,
+    ) -> Result<WithHeader<InstancePage>, Error> {
+        self.registry
+            .read(read_service(key), consistency, time_left, |state, grants| {
+                if page.after.is_none() {
+                    self.registry.lookups().count_lookup(key, filter.version.as_ref());
+                }
+                self.instances(state, grants, key, filter, page, limits::INSTANCES_PER_SERVICE_MAX)
+            })
+            .await
+    }
+
+    /// Picks one of the instances of a service that match `filter`, by `policy`.
+    pub async fn pick(
+        self,
+        key: &ServiceKey,
+        filter: &Filter,
+        policy: &Policy,
+        consistency: Consistency,
+        time_left: Duration,
+    ) -> Result<WithHeader<Picked>, Error> {
+        let draw = match policy {
+            Policy::RoundRobin => self.registry.shared.pick_state.next_turn(&(key, filter)),
+            Policy::Random
+            | Policy::Weighted
+            | Policy::ConsistentHash(_)
+            | Policy::ZoneFirst { .. }
+            | Policy::LeastLoad => self.registry.shared.pick_state.random(),
+        };
+        self.registry
+            .read(read_service(key), consistency, time_left, |state, _| {
+                self.registry.lookups().count_lookup(key, filter.version.as_ref());
+                let service = state.service(key);
+                let mut matching: Vec<ResolvedInstance> = service
+                    .as_deref()
+                    .map_or_default(|service| select_instances(state, service, filter).collect());
+                if *policy == Policy::LeastLoad {
+                    self.registry.shared.fill_loads(&mut matching);
+                }
+                let index = pick(policy, matching.iter().map(Candidate::from), draw);
+                let mut instance = index.map(|index| matching.swap_remove(index));
+                if *policy != Policy::LeastLoad {
+                    self.registry.shared.fill_loads(instance.as_mut_slice());
+                }
+                Picked {
+                    service_known: service.is_some(),
+                    instance,
+                }
+            })
+            .await
+    }
+
+    /// Lists the services of a namespace that the caller may read.
+    pub async fn list_services(
+        self,
+        namespace: &NamespaceName,
+        page: &PageRequest<ServiceName>,
+        consistency: Consistency,
+        time_left: Duration,
+    ) -> Result<WithHeader<ServicePage>, Error> {
+        let size_max = self.registry.shared.limits.page_size_max;
+        self.registry
+            .read(Permission::Token, consistency, time_left, |state, grants| {
+                let readable = grants.readable();
+                let all = listed_services(state, namespace, page.after.as_ref()).filter(|key| readable.contains(key));
+                let (services, next) = page.paginate(size_max, all, |key| &key.service);
+                let services = services.into_iter().map(|key| {
+                    let service = state.service(key);
+                    ServiceSummary {
+                        name: key.service.clone(),
+                        instances: service.as_ref().map_or(0, |service| service.len()),
+                        available: service.map_or(0, |service| state.available_count(&service)),
+                        min_available: state.min_available(key),
+                    }
+                });
+                ServicePage {
+                    services: services.collect(),
+                    next,
+                }
+            })
+            .await
+    }
+
+    /// Lists all instances of a service, including unavailable ones. Also returns whether the caller may see the
+    /// secrets of their checks.
+    pub async fn list_instances(
+        self,
+        key: &ServiceKey,
+        page: &PageRequest<InstanceId>,
+        consistency: Consistency,
+        time_left: Duration,
+    ) -> Result<WithHeader<(InstancePage, bool)>, Error> {
+        let size_max = self.registry.shared.limits.page_size_max;
+        let all_instances = Filter {
+            include: Include::All,
+            ..Filter::default()
+        };
+        self.registry
+            .read(read_service(key), consistency, time_left, |state, grants| {
+                if page.after.is_none() {
+                    self.registry.lookups().count_lookup(key, None);
+                }
+                let page = self.instances(state, grants, key, &all_instances, page, size_max);
+                (page, shows_secrets(grants, key))
+            })
+            .await
+    }
 
     /// A page of the instances that match `filter`.
     pub(crate) fn instances(
-        &self,
+        self,
         state: &State,
         grants: &Grants,
         key: &ServiceKey,
@@ -330,7 +351,7 @@ impl CallerRegistry {
         };
         let matching = select_after(page.after.as_ref(), state, &service, filter);
         let (mut instances, next) = page.paginate(size_max, matching, |instance| &instance.key().id);
-        self.shared.fill_loads(&mut instances);
+        self.registry.shared.fill_loads(&mut instances);
         InstancePage {
             service_known: true,
             instances,

@@ -9,7 +9,8 @@ use quorate_model::{
 use quorate_state::{Service, State};
 
 use super::service_metrics::listed_from;
-use crate::{CallerRegistry, Error, NamespaceCounts, WithHeader};
+use crate::CatalogReads;
+use crate::{Error, NamespaceCounts, WithHeader};
 
 /// The instances that a search examines for one page: about a millisecond of work.
 const EXAMINED_MAX: usize = 10_000;
@@ -32,64 +33,66 @@ pub struct FoundInstances {
     pub next: Option<InstanceKey>,
 }
 
-// === impl CallerRegistry ===
+// === impl CatalogReads ===
 
-impl CallerRegistry {
+impl CatalogReads<'_> {
     /// Lists the namespaces with a service that the caller may read, also one that has only settings. The counts include
     /// only such services.
     pub async fn list_namespaces(
-        &self,
+        self,
         page: &PageRequest<NamespaceName>,
         consistency: Consistency,
         time_left: Duration,
     ) -> Result<WithHeader<NamespacePage>, Error> {
-        let size_max = self.shared.limits.page_size_max;
-        self.read(Permission::Token, consistency, time_left, |state, grants| {
-            let readable = grants.readable();
-            let first = ServiceKey {
-                namespace: page.after.clone().unwrap_or_else(NamespaceName::lowest),
-                service: ServiceName::lowest(),
-            };
-            let overridden = state.namespaces_with_overrides(&readable);
-            let mut overridden = overridden
-                .range::<&NamespaceName, _>(&first.namespace..)
-                .copied()
-                .peekable();
-            let mut services = listed_from(state, first.clone())
-                .filter(|key| readable.contains(key))
-                .peekable();
-            let namespaces = std::iter::from_fn(|| {
-                let of_service = services.peek().map(|key| &key.namespace);
-                let name = of_service.into_iter().chain(overridden.peek().copied()).min()?.clone();
-                overridden.next_if(|next| **next == name);
-                let mut counts = NamespaceCounts::default();
-                while let Some(key) = services.next_if(|key| key.namespace == name) {
-                    counts.services += 1;
-                    counts.instances += state.service(key).map_or(0, |service| service.len());
-                }
-                Some((name, counts))
-            });
-            let (namespaces, next) = page.paginate(size_max, namespaces, |(name, _)| name);
-            NamespacePage { namespaces, next }
-        })
-        .await
+        let size_max = self.registry.shared.limits.page_size_max;
+        self.registry
+            .read(Permission::Token, consistency, time_left, |state, grants| {
+                let readable = grants.readable();
+                let first = ServiceKey {
+                    namespace: page.after.clone().unwrap_or_else(NamespaceName::lowest),
+                    service: ServiceName::lowest(),
+                };
+                let overridden = state.namespaces_with_overrides(&readable);
+                let mut overridden = overridden
+                    .range::<&NamespaceName, _>(&first.namespace..)
+                    .copied()
+                    .peekable();
+                let mut services = listed_from(state, first.clone())
+                    .filter(|key| readable.contains(key))
+                    .peekable();
+                let namespaces = std::iter::from_fn(|| {
+                    let of_service = services.peek().map(|key| &key.namespace);
+                    let name = of_service.into_iter().chain(overridden.peek().copied()).min()?.clone();
+                    overridden.next_if(|next| **next == name);
+                    let mut counts = NamespaceCounts::default();
+                    while let Some(key) = services.next_if(|key| key.namespace == name) {
+                        counts.services += 1;
+                        counts.instances += state.service(key).map_or(0, |service| service.len());
+                    }
+                    Some((name, counts))
+                });
+                let (namespaces, next) = page.paginate(size_max, namespaces, |(name, _)| name);
+                NamespacePage { namespaces, next }
+            })
+            .await
     }
 
     /// Returns a page of the instances that match `search`, among the services that the caller may read.
     pub async fn find_instances(
-        &self,
+        self,
         search: &InstanceSearch,
         page: &PageRequest<InstanceKey>,
         consistency: Consistency,
         time_left: Duration,
     ) -> Result<WithHeader<FoundInstances>, Error> {
-        let size = page.size.min(self.shared.limits.page_size_max);
-        self.read(Permission::Token, consistency, time_left, |state, grants| {
-            let mut found = find(state, &grants.readable(), search, page.after.as_ref(), size);
-            self.shared.fill_loads(&mut found.instances);
-            found
-        })
-        .await
+        let size = page.size.min(self.registry.shared.limits.page_size_max);
+        self.registry
+            .read(Permission::Token, consistency, time_left, |state, grants| {
+                let mut found = find(state, &grants.readable(), search, page.after.as_ref(), size);
+                self.registry.shared.fill_loads(&mut found.instances);
+                found
+            })
+            .await
     }
 }
 

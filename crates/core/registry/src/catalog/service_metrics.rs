@@ -9,7 +9,8 @@ use quorate_model::{
 use quorate_state::State;
 
 use super::reads::read_service;
-use crate::{CallerRegistry, Error, WithHeader, catalog::selection::select_instances};
+use crate::CatalogReads;
+use crate::{Error, WithHeader, catalog::selection::select_instances};
 
 /// A page ends after this many instances: some milliseconds of work.
 const EXAMINED_MAX: usize = 10_000;
@@ -48,11 +49,11 @@ pub struct ServiceMetricsPage {
     pub next: Option<ServiceKey>,
 }
 
-impl CallerRegistry {
+impl CatalogReads<'_> {
     /// Lists the metrics of the readable services in a scope, or in all namespaces. They come from the state of this
     /// member, so that monitoring works without a quorum.
     pub async fn service_metrics(
-        &self,
+        self,
         scope: Option<&WatchScope>,
         page: &PageRequest<ServiceKey>,
         time_left: Duration,
@@ -65,25 +66,26 @@ impl CallerRegistry {
             (Permission::Token, ServiceKey { namespace, service })
         };
         let start = page.after.clone().map_or(start.clone(), |after| after.max(start));
-        self.read(permission, Consistency::Stale, time_left, |state, grants| {
-            let (readable, mut found, mut examined) = (grants.readable(), ServiceMetricsPage::default(), 0);
-            let keys = listed_from(state, start).take_while(|key| scope.is_none_or(|scope| scope.covers(key)));
-            let keys = keys.filter(|key| Some(*key) > page.after.as_ref() && readable.contains(key));
-            let mut keys = keys.peekable();
-            while let Some(key) = keys.next() {
-                examined += state.service(key).map_or(1, |service| service.len());
-                found.services.push((key.clone(), self.measure(state, key)));
-                if found.services.len() >= page.size || examined >= EXAMINED_MAX {
-                    found.next = keys.peek().map(|_| key.clone());
-                    break;
+        self.registry
+            .read(permission, Consistency::Stale, time_left, |state, grants| {
+                let (readable, mut found, mut examined) = (grants.readable(), ServiceMetricsPage::default(), 0);
+                let keys = listed_from(state, start).take_while(|key| scope.is_none_or(|scope| scope.covers(key)));
+                let keys = keys.filter(|key| Some(*key) > page.after.as_ref() && readable.contains(key));
+                let mut keys = keys.peekable();
+                while let Some(key) = keys.next() {
+                    examined += state.service(key).map_or(1, |service| service.len());
+                    found.services.push((key.clone(), self.measure(state, key)));
+                    if found.services.len() >= page.size || examined >= EXAMINED_MAX {
+                        found.next = keys.peek().map(|_| key.clone());
+                        break;
+                    }
                 }
-            }
-            found
-        })
-        .await
+                found
+            })
+            .await
     }
 
-    fn measure(&self, state: &State, key: &ServiceKey) -> ServiceMetrics {
+    fn measure(self, state: &State, key: &ServiceKey) -> ServiceMetrics {
         let all = Filter {
             include: Include::All,
             ..Filter::default()
@@ -93,7 +95,7 @@ impl CallerRegistry {
             .iter()
             .flat_map(|service| select_instances(state, service, &all));
         let mut instances: Vec<_> = instances.collect();
-        self.shared.fill_loads(&mut instances);
+        self.registry.shared.fill_loads(&mut instances);
         // Instances that share a lease share its load.
         let live = instances.iter().filter(|it| it.liveness() == Liveness::Live);
         let loads: BTreeMap<_, _> = live.filter_map(|it| it.lease().zip(it.standing.load)).collect();
@@ -103,7 +105,7 @@ impl CallerRegistry {
                 .values()
                 .map(|load| u64::from(load.get()))
                 .reduce(u64::saturating_add),
-            lookups: self.shared.lookups.total(key),
+            lookups: self.registry.shared.lookups.total(key),
             ..ServiceMetrics::default()
         };
         let default = Filter::default();

@@ -23,194 +23,16 @@ use crate::{
     route::Retry,
 };
 
+/// The writes of instances.
+#[derive(Debug, Clone, Copy)]
+pub struct CatalogWrites<'a> {
+    pub(crate) registry: &'a CallerRegistry,
+}
+
 impl CallerRegistry {
-    /// Registers an instance, or renews its registration.
-    pub async fn register(
-        &self,
-        key: InstanceKey,
-        spec: InstanceSpec,
-        takeover: Takeover,
-        lifetime: Lifetime,
-        request_key: Option<RequestKey>,
-        time_left: Duration,
-    ) -> Result<WithHeader<Registered>, Error> {
-        check_certificates(&spec)?;
-        let deadline = self.shared.deadline(time_left);
-        let has_own_lease = matches!(lifetime, Lifetime::Ttl(_));
-        let mutation = Mutation::Register {
-            key,
-            spec,
-            takeover,
-            lifetime,
-            registered_at_ms: self.shared.clock.wall_ms(),
-        };
-        let registered = self.mutate(mutation, request_key, &deadline, |mutated| {
-            let MutationOutcome::Registered {
-                generation,
-                change,
-                lease,
-                ..
-            } = mutated
-            else {
-                return None;
-            };
-            Some(Registered {
-                generation,
-                change,
-                lease,
-            })
-        });
-        let registered = registered.await?;
-        let existed = matches!(
-            registered.value.change,
-            RegistrationChange::Updated | RegistrationChange::Unchanged
-        );
-        if let Some(lease) = registered.value.lease.filter(|_| has_own_lease && existed) {
-            // A repeated registration renews its own lease. A new one has its full TTL already. If this renewal fails,
-            // the registration is still valid, and its holder can retry for the duration of the TTL.
-            let _renewed = self.renew_authorized(vec![(lease, None)], &deadline).await;
-        }
-        Ok(registered)
-    }
-
-    /// Changes parts of an instance.
-    pub async fn update(
-        &self,
-        key: InstanceKey,
-        generation: Option<Generation>,
-        patch: InstancePatch,
-        request_key: Option<RequestKey>,
-        time_left: Duration,
-    ) -> Result<WithHeader<Updated>, Error> {
-        let mutation = Mutation::Update { key, generation, patch };
-        self.mutate(mutation, request_key, &self.shared.deadline(time_left), |mutated| {
-            let MutationOutcome::Updated { generation, effect, .. } = mutated else {
-                return None;
-            };
-            Some(Updated { generation, effect })
-        })
-        .await
-    }
-
-    /// Removes an instance from the catalog. Returns whether it existed.
-    pub async fn deregister(
-        &self,
-        key: InstanceKey,
-        generation: Option<Generation>,
-        request_key: Option<RequestKey>,
-        time_left: Duration,
-    ) -> Result<WithHeader<bool>, Error> {
-        let mutation = Mutation::Deregister { key, generation };
-        self.mutate(mutation, request_key, &self.shared.deadline(time_left), |mutated| {
-            let MutationOutcome::Deregistered { existed } = mutated else {
-                return None;
-            };
-            Some(existed)
-        })
-        .await
-    }
-
-    /// Applies a mutation that sets the availability of an instance.
-    pub async fn set_availability(
-        &self,
-        mutation: Mutation,
-        request_key: Option<RequestKey>,
-        time_left: Duration,
-    ) -> Result<WithHeader<Updated>, Error> {
-        let deadline = self.shared.deadline(time_left);
-        self.mutate(mutation, request_key, &deadline, |mutated| {
-            let MutationOutcome::AvailabilitySet { generation, effect, .. } = mutated else {
-                return None;
-            };
-            Some(Updated { generation, effect })
-        })
-        .await
-    }
-
-    /// Records the result of a check that the owner of an instance runs. Repeating the result of a check with a TTL
-    /// renews its timer, and needs no log entry.
-    pub async fn report_check(
-        &self,
-        key: InstanceKey,
-        generation: Option<Generation>,
-        check: CheckName,
-        (verdict, output): (Verdict, CheckOutput),
-        time_left: Duration,
-    ) -> Result<WithHeader<Updated>, Error> {
-        let deadline = self.shared.deadline(time_left);
-        if let Some(repeated) = self
-            .repeat_result((&key, generation), (&check, verdict), &deadline)
-            .await?
-        {
-            return Ok(repeated);
-        }
-        let mutation = Mutation::ReportCheck {
-            key,
-            generation,
-            check,
-            verdict,
-            output,
-        };
-        self.mutate(mutation, None, &deadline, |mutated| {
-            let MutationOutcome::CheckReported { generation, effect, .. } = mutated else {
-                return None;
-            };
-            Some(Updated { generation, effect })
-        })
-        .await
-    }
-
-    /// Renews the timer of a check if the check has this result. Each other report replaces the timer, so the view of
-    /// this member may be stale.
-    async fn repeat_result(
-        &self,
-        (key, generation): (&InstanceKey, Option<Generation>),
-        (name, verdict): (&CheckName, Verdict),
-        deadline: &Deadline,
-    ) -> Result<Option<WithHeader<Updated>>, Error> {
-        let view = self.shared.reader.current_view();
-        let instance = view.state.instance(key).filter(|instance| {
-            generation.is_none_or(|generation| generation == instance.generation())
-                && instance
-                    .checks()
-                    .any(|(check, state)| check.name == *name && state.health == verdict.into())
-        });
-        let Some((instance, timer)) = instance.zip(view.state.check_timer(key, name)) else {
-            return Ok(None);
-        };
-        let permission = Permission::Service(ServiceAction::Register, key.service_key());
-        self.authorize_write(&permission.into(), deadline).await?;
-        let renewed = self.renew_authorized(vec![(timer, None)], deadline).await?;
-        let value = Updated {
-            generation: instance.generation(),
-            effect: Effect::Unchanged,
-        };
-        let exists = renewed.iter().all(|(_, renewal)| *renewal != Renewal::Unknown);
-        Ok(exists.then(|| WithHeader {
-            header: self.header(&view),
-            value,
-        }))
-    }
-
-    /// Applies `mutation`, and extracts the expected part of its outcome. A mutation with a request key is sent as a
-    /// batch of one item.
-    async fn mutate<T>(
-        &self,
-        mutation: Mutation,
-        request_key: Option<RequestKey>,
-        deadline: &Deadline,
-        expected: impl FnOnce(MutationOutcome) -> Option<T>,
-    ) -> Result<WithHeader<T>, Error> {
-        let (command, retry) = match request_key {
-            None => (Command::Mutate(mutation), Retry::NotIdempotent),
-            key @ Some(_) => {
-                let items = vec![(0, mutation)];
-                (Command::Batch { key, items }, Retry::Idempotent)
-            }
-        };
-        let WithHeader { header, value } = self.write(&command, retry, deadline, single_mutation).await?;
-        let value = expected(value?).ok_or_else(Error::outcome_mismatch)?;
-        Ok(WithHeader { header, value })
+    /// The writes of instances.
+    pub fn writes(&self) -> CatalogWrites<'_> {
+        CatalogWrites { registry: self }
     }
 
     /// Applies `command`, and extracts the expected part of its outcome.
@@ -274,7 +96,7 @@ impl CallerRegistry {
     ) -> Result<Applied, Error> {
         let Shared { route, reader, .. } = &*self.shared;
         loop {
-            self.check_lockout(command, deadline).await?;
+            self.access().check_lockout(command, deadline).await?;
             let applied = route.propose(encoded, retry, deadline).await;
             let applied = applied.map_err(|error| self.shared.with_silent_members(error))?;
             if applied.outcome != Outcome::Rejected(Rejection::AccessNarrowed) {
@@ -312,6 +134,215 @@ impl CallerRegistry {
         }
         let view = reader.read(Consistency::Linearizable, deadline).await?;
         Ok(view.state.check_capacity(key)?)
+    }
+}
+
+impl CatalogWrites<'_> {
+    /// Registers an instance, or renews its registration.
+    pub async fn register(
+        self,
+        key: InstanceKey,
+        spec: InstanceSpec,
+        takeover: Takeover,
+        lifetime: Lifetime,
+        request_key: Option<RequestKey>,
+        time_left: Duration,
+    ) -> Result<WithHeader<Registered>, Error> {
+        check_certificates(&spec)?;
+        let deadline = self.registry.shared.deadline(time_left);
+        let has_own_lease = matches!(lifetime, Lifetime::Ttl(_));
+        let mutation = Mutation::Register {
+            key,
+            spec,
+            takeover,
+            lifetime,
+            registered_at_ms: self.registry.shared.clock.wall_ms(),
+        };
+        let registered = self.mutate(mutation, request_key, &deadline, |mutated| {
+            let MutationOutcome::Registered {
+                generation,
+                change,
+                lease,
+                ..
+            } = mutated
+            else {
+                return None;
+            };
+            Some(Registered {
+                generation,
+                change,
+                lease,
+            })
+        });
+        let registered = registered.await?;
+        let existed = matches!(
+            registered.value.change,
+            RegistrationChange::Updated | RegistrationChange::Unchanged
+        );
+        if let Some(lease) = registered.value.lease.filter(|_| has_own_lease && existed) {
+            // A repeated registration renews its own lease. A new one has its full TTL already. If this renewal fails,
+            // the registration is still valid, and its holder can retry for the duration of the TTL.
+            let _renewed = self
+                .registry
+                .leases()
+                .renew_authorized(vec![(lease, None)], &deadline)
+                .await;
+        }
+        Ok(registered)
+    }
+
+    /// Changes parts of an instance.
+    pub async fn update(
+        self,
+        key: InstanceKey,
+        generation: Option<Generation>,
+        patch: InstancePatch,
+        request_key: Option<RequestKey>,
+        time_left: Duration,
+    ) -> Result<WithHeader<Updated>, Error> {
+        let mutation = Mutation::Update { key, generation, patch };
+        self.mutate(
+            mutation,
+            request_key,
+            &self.registry.shared.deadline(time_left),
+            |mutated| {
+                let MutationOutcome::Updated { generation, effect, .. } = mutated else {
+                    return None;
+                };
+                Some(Updated { generation, effect })
+            },
+        )
+        .await
+    }
+
+    /// Removes an instance from the catalog. Returns whether it existed.
+    pub async fn deregister(
+        self,
+        key: InstanceKey,
+        generation: Option<Generation>,
+        request_key: Option<RequestKey>,
+        time_left: Duration,
+    ) -> Result<WithHeader<bool>, Error> {
+        let mutation = Mutation::Deregister { key, generation };
+        self.mutate(
+            mutation,
+            request_key,
+            &self.registry.shared.deadline(time_left),
+            |mutated| {
+                let MutationOutcome::Deregistered { existed } = mutated else {
+                    return None;
+                };
+                Some(existed)
+            },
+        )
+        .await
+    }
+
+    /// Applies a mutation that sets the availability of an instance.
+    pub async fn set_availability(
+        self,
+        mutation: Mutation,
+        request_key: Option<RequestKey>,
+        time_left: Duration,
+    ) -> Result<WithHeader<Updated>, Error> {
+        let deadline = self.registry.shared.deadline(time_left);
+        self.mutate(mutation, request_key, &deadline, |mutated| {
+            let MutationOutcome::AvailabilitySet { generation, effect, .. } = mutated else {
+                return None;
+            };
+            Some(Updated { generation, effect })
+        })
+        .await
+    }
+
+    /// Records the result of a check that the owner of an instance runs. Repeating the result of a check with a TTL
+    /// renews its timer, and needs no log entry.
+    pub async fn report_check(
+        self,
+        key: InstanceKey,
+        generation: Option<Generation>,
+        check: CheckName,
+        (verdict, output): (Verdict, CheckOutput),
+        time_left: Duration,
+    ) -> Result<WithHeader<Updated>, Error> {
+        let deadline = self.registry.shared.deadline(time_left);
+        if let Some(repeated) = self
+            .repeat_result((&key, generation), (&check, verdict), &deadline)
+            .await?
+        {
+            return Ok(repeated);
+        }
+        let mutation = Mutation::ReportCheck {
+            key,
+            generation,
+            check,
+            verdict,
+            output,
+        };
+        self.mutate(mutation, None, &deadline, |mutated| {
+            let MutationOutcome::CheckReported { generation, effect, .. } = mutated else {
+                return None;
+            };
+            Some(Updated { generation, effect })
+        })
+        .await
+    }
+
+    /// Renews the timer of a check if the check has this result. Each other report replaces the timer, so the view of
+    /// this member may be stale.
+    async fn repeat_result(
+        self,
+        (key, generation): (&InstanceKey, Option<Generation>),
+        (name, verdict): (&CheckName, Verdict),
+        deadline: &Deadline,
+    ) -> Result<Option<WithHeader<Updated>>, Error> {
+        let view = self.registry.shared.reader.current_view();
+        let instance = view.state.instance(key).filter(|instance| {
+            generation.is_none_or(|generation| generation == instance.generation())
+                && instance
+                    .checks()
+                    .any(|(check, state)| check.name == *name && state.health == verdict.into())
+        });
+        let Some((instance, timer)) = instance.zip(view.state.check_timer(key, name)) else {
+            return Ok(None);
+        };
+        let permission = Permission::Service(ServiceAction::Register, key.service_key());
+        self.registry.authorize_write(&permission.into(), deadline).await?;
+        let renewed = self
+            .registry
+            .leases()
+            .renew_authorized(vec![(timer, None)], deadline)
+            .await?;
+        let value = Updated {
+            generation: instance.generation(),
+            effect: Effect::Unchanged,
+        };
+        let exists = renewed.iter().all(|(_, renewal)| *renewal != Renewal::Unknown);
+        Ok(exists.then(|| WithHeader {
+            header: self.registry.header(&view),
+            value,
+        }))
+    }
+
+    /// Applies `mutation`, and extracts the expected part of its outcome. A mutation with a request key is sent as a
+    /// batch of one item.
+    async fn mutate<T>(
+        self,
+        mutation: Mutation,
+        request_key: Option<RequestKey>,
+        deadline: &Deadline,
+        expected: impl FnOnce(MutationOutcome) -> Option<T>,
+    ) -> Result<WithHeader<T>, Error> {
+        let (command, retry) = match request_key {
+            None => (Command::Mutate(mutation), Retry::NotIdempotent),
+            key @ Some(_) => {
+                let items = vec![(0, mutation)];
+                (Command::Batch { key, items }, Retry::Idempotent)
+            }
+        };
+        let WithHeader { header, value } = self.registry.write(&command, retry, deadline, single_mutation).await?;
+        let value = expected(value?).ok_or_else(Error::outcome_mismatch)?;
+        Ok(WithHeader { header, value })
     }
 }
 

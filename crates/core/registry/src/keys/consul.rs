@@ -13,8 +13,9 @@ use quorate_state::{
 };
 use quorate_watch::{Awaited, Waiter};
 
+use crate::KeyRequests;
 use crate::{
-    CallerRegistry, Error, WithHeader,
+    Error, WithHeader,
     access::{Grants, Needs},
     route::Retry,
 };
@@ -33,9 +34,9 @@ pub struct Evaluation {
     verbs: Verbs,
 }
 
-// === impl CallerRegistry ===
+// === impl KeyRequests ===
 
-impl CallerRegistry {
+impl KeyRequests<'_> {
     /// A state in which the caller may list a scope; without a scope, one in which it has a valid token.
     #[boxed]
     pub async fn readable_keys(
@@ -45,10 +46,10 @@ impl CallerRegistry {
         time_left: Duration,
     ) -> Result<WithHeader<ReadableKeys>, Error> {
         let needs = scope.map_or(Permission::Token.into(), Needs::to_list);
-        let deadline = self.shared.deadline(time_left);
-        let (view, grants) = self.authorize_read(needs, consistency, &deadline).await?;
+        let deadline = self.registry.shared.deadline(time_left);
+        let (view, grants) = self.registry.authorize_read(needs, consistency, &deadline).await?;
         Ok(WithHeader {
-            header: self.header(&view),
+            header: self.registry.header(&view),
             value: ReadableKeys {
                 state: view.state,
                 grants,
@@ -57,8 +58,8 @@ impl CallerRegistry {
     }
 
     /// Starts to wait for changes after a revision. A read that follows has all changes that do not wake the waiter.
-    pub fn waiter(&self, awaited: Awaited, after: Revision) -> Waiter {
-        self.shared.consensus.hub().waiter(awaited, after)
+    pub fn waiter(self, awaited: Awaited, after: Revision) -> Waiter {
+        self.registry.shared.consensus.hub().waiter(awaited, after)
     }
 
     /// Authorizes verbs, and selects the state for their evaluation.
@@ -69,10 +70,13 @@ impl CallerRegistry {
         consistency: Consistency,
         time_left: Duration,
     ) -> Result<WithHeader<Evaluation>, Error> {
-        let (verbs, deadline) = (self.verbs(verbs, true), self.shared.deadline(time_left));
-        let (view, _) = (self.authorize_read(Needs::of_verbs(&verbs), consistency, &deadline)).await?;
+        let (verbs, deadline) = (self.verbs(verbs, true), self.registry.shared.deadline(time_left));
+        let (view, _) = (self
+            .registry
+            .authorize_read(Needs::of_verbs(&verbs), consistency, &deadline))
+        .await?;
         Ok(WithHeader {
-            header: self.header(&view),
+            header: self.registry.header(&view),
             value: Evaluation {
                 state: view.state,
                 verbs,
@@ -91,12 +95,14 @@ impl CallerRegistry {
         time_left: Duration,
     ) -> Result<VerbOutcome, Error> {
         let command = Command::Consul(Box::new(ConsulCommand::Write(self.verbs(verbs, is_transaction))));
-        let deadline = self.shared.deadline(time_left);
+        let deadline = self.registry.shared.deadline(time_left);
         let step = async || {
-            let written = self.write(&command, Retry::NotIdempotent, &deadline, |outcome| {
-                let Outcome::Verbs(outcome) = outcome else { return None };
-                Some(outcome)
-            });
+            let written = self
+                .registry
+                .write(&command, Retry::NotIdempotent, &deadline, |outcome| {
+                    let Outcome::Verbs(outcome) = outcome else { return None };
+                    Some(outcome)
+                });
             written.await.map(|written| written.value)
         };
         let mut outcome = step().await?;
@@ -128,9 +134,9 @@ impl CallerRegistry {
             nonce,
             lock_delay,
             session: Arc::new(session),
-            granted_at_ms: self.shared.clock.wall_ms(),
+            granted_at_ms: self.registry.shared.clock.wall_ms(),
         })));
-        let granted = self.grant(&command, time_left).await?;
+        let granted = self.registry.leases().grant(&command, time_left).await?;
         Ok(ConsulSessionId::new(nonce.get(), granted.value.id))
     }
 
@@ -140,7 +146,13 @@ impl CallerRegistry {
         let command = Command::Consul(Box::new(ConsulCommand::DestroySession(id)));
         let destroyed = |outcome| matches!(outcome, Outcome::LeaseRevoked { .. }).then_some(());
         // An id is never used again, so a repetition has no further effect.
-        self.write(&command, Retry::Idempotent, &self.shared.deadline(time_left), destroyed)
+        self.registry
+            .write(
+                &command,
+                Retry::Idempotent,
+                &self.registry.shared.deadline(time_left),
+                destroyed,
+            )
             .await
             .map(drop)
     }
@@ -148,9 +160,9 @@ impl CallerRegistry {
     /// Renews a session, and returns its lease. None if it has ended.
     #[boxed]
     pub async fn renew_session(&self, id: ConsulSessionId, time_left: Duration) -> Result<Option<LeaseRecord>, Error> {
-        let deadline = self.shared.deadline(time_left);
+        let deadline = self.registry.shared.deadline(time_left);
         // The lessor confirms a session with a TTL. For all others, this member may lag behind.
-        let view = self.shared.reader.current_view();
+        let view = self.registry.shared.reader.current_view();
         let consistency = match view.state.consul_session(id).and_then(LeaseRecord::lapses_after_ms) {
             Some(_) => Consistency::Stale,
             None => Consistency::Linearizable,
@@ -159,21 +171,25 @@ impl CallerRegistry {
             leases: vec![id.lease()],
             ..KeyPermission::Any(KeyAction::Write).into()
         };
-        let (view, _) = self.authorize_read(needs, consistency, &deadline).await?;
+        let (view, _) = self.registry.authorize_read(needs, consistency, &deadline).await?;
         let record = view.state.consul_session(id).cloned();
         drop(view);
         if record.as_ref().and_then(LeaseRecord::lapses_after_ms).is_none() {
             return Ok(record);
         }
-        let renewed = self.renew_leases(vec![(id.lease(), None)], deadline.left()?).await?;
+        let renewed = self
+            .registry
+            .leases()
+            .renew_leases(vec![(id.lease(), None)], deadline.left()?)
+            .await?;
         Ok(record.filter(|_| renewed.value.iter().all(|it| it.renewal != Renewal::Unknown)))
     }
 
-    fn verbs(&self, verbs: Vec<Verb>, is_transaction: bool) -> Verbs {
+    fn verbs(self, verbs: Vec<Verb>, is_transaction: bool) -> Verbs {
         Verbs {
             verbs,
             is_transaction,
-            written_at_ms: self.shared.clock.wall_ms(),
+            written_at_ms: self.registry.shared.clock.wall_ms(),
         }
     }
 }

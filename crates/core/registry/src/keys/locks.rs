@@ -10,7 +10,8 @@ use quorate_model::{
 use quorate_state::{Command, Effect, KeyRejection, LeaseGrant, Rejection, State};
 use tokio::time::sleep;
 
-use crate::{CallerRegistry, Error, Granted, WithHeader, access::Needs, deadline::Deadline};
+use crate::KeyRequests;
+use crate::{Error, Granted, WithHeader, access::Needs, deadline::Deadline};
 
 /// The shortest time between two checks of a waiting request. Each applied entry would wake all of them otherwise.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(10);
@@ -18,32 +19,36 @@ const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// The interval doubles up to this, so that thousands of standby processes cost little.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(100);
 
-impl CallerRegistry {
+impl KeyRequests<'_> {
     /// Grants a strict lease. The same owner and incarnation get the same lease again, if the caller may use it.
     ///
     /// A repetition renews the lease, because the holder counts its TTL from the request that was acknowledged.
     pub async fn grant_strict_lease(
-        &self,
+        self,
         (owner, incarnation): (Option<Owner>, Incarnation),
         ttl: LeaseTtl,
         lock_delay: LockDelay,
         time_left: Duration,
     ) -> Result<WithHeader<Granted>, Error> {
-        self.check_owner(owner.as_ref(), time_left).await?;
+        self.registry.leases().check_owner(owner.as_ref(), time_left).await?;
         let grant = LeaseGrant {
             owner,
             incarnation,
             ttl,
             remove_after: RemoveAfter::default_for(ttl),
-            granted_at_ms: self.shared.clock.wall_ms(),
+            granted_at_ms: self.registry.shared.clock.wall_ms(),
         };
         let (command, deadline) = (
             Command::GrantStrictLease(grant, lock_delay),
-            self.shared.deadline(time_left),
+            self.registry.shared.deadline(time_left),
         );
-        let granted = self.grant(&command, time_left).await?;
+        let granted = self.registry.leases().grant(&command, time_left).await?;
         if granted.value.effect == Effect::Unchanged {
-            let renewals = self.renew_authorized(vec![(granted.value.id, None)], &deadline).await?;
+            let renewals = self
+                .registry
+                .leases()
+                .renew_authorized(vec![(granted.value.id, None)], &deadline)
+                .await?;
             if renewals.iter().any(|(_, renewal)| *renewal == Renewal::Unknown) {
                 return Err(Rejection::LeaseNotFound.into());
             }
@@ -54,7 +59,7 @@ impl CallerRegistry {
     /// If `refusal` means that another lease has the lock, returns a future that completes when the next attempt of
     /// `lease` may have another result.
     pub fn lock_may_be_free(
-        &self,
+        self,
         key: &Key,
         lease: LeaseId,
         refusal: &Error,
@@ -68,14 +73,16 @@ impl CallerRegistry {
         } else {
             matches!(refusal, Error::Rejected(Rejection::Keys(KeyRejection::Held { .. }))).then_some(Duration::ZERO)?
         };
-        let (registry, key) = (self.clone(), key.clone());
-        Some(async move { registry.wait_until_free(&key, lease, delay).await })
+        let (registry, key) = (self.registry.clone(), key.clone());
+        Some(async move { registry.keys().wait_until_free(&key, lease, delay).await })
     }
 
     #[boxed]
     async fn wait_until_free(&self, key: &Key, lease: LeaseId, delay: Duration) {
         // This member may not have applied the acquisition that the attempt has lost to.
-        self.confirm(&self.shared.deadline(Duration::MAX)).await;
+        self.registry
+            .confirm(&self.registry.shared.deadline(Duration::MAX))
+            .await;
         sleep(delay).await;
         let is_taken = |state: &State| {
             let is_held = state.keys().get(key).is_some_and(|entry| entry.holder().is_some());
@@ -84,7 +91,7 @@ impl CallerRegistry {
         let mut interval = CHECK_INTERVAL_MIN;
         loop {
             sleep(interval).await;
-            if !is_taken(&self.shared.consensus.view()) {
+            if !is_taken(&self.registry.shared.consensus.view()) {
                 return;
             }
             interval = CHECK_INTERVAL_MAX.min(2 * interval);
@@ -95,7 +102,7 @@ impl CallerRegistry {
     /// The same for denied leases, whose revival would restore outdated results.
     /// Fails only if there is no other lease, so that the loss of a rule for keys lets no instance lapse.
     pub(crate) async fn refused_renewals(
-        &self,
+        self,
         leases: &[(LeaseId, Option<Load>)],
         state: &State,
         deadline: &Deadline,
@@ -112,7 +119,7 @@ impl CallerRegistry {
             ..Needs::default()
         };
         let needs: Vec<Needs> = restricted.iter().map(needs_of).collect();
-        let (mut verdicts, _) = self.authorize_each(&needs, deadline).await?;
+        let (mut verdicts, _) = self.registry.authorize_each(&needs, deadline).await?;
         let judged = restricted.into_iter().zip(&verdicts);
         let mut refused: Vec<LeaseId> = judged.filter_map(|(id, it)| it.is_err().then_some(id)).collect();
         if refused.len() == leases.len() {

@@ -488,7 +488,7 @@ async fn run_lease_clock(shared: Arc<Shared>, readiness: Readiness) {
         let now = shared.clock.now();
         if shared.consensus.own_leadership().is_some() {
             // A leader confirms itself on its own connections, while renewals arrive on those of other members.
-            let reached_within = shared.consensus.reached_by_majority_within();
+            let reached_within = shared.consensus.monitoring().reached_by_majority_within();
             confirmed = confirmed.min(reached_within.map(|time| now.saturating_sub(time)));
         }
         shared.table().tick(now, confirmed);
@@ -528,7 +528,7 @@ async fn run_leader_terms(lessor: Lessor) {
 async fn expire_leases(lessor: &Lessor, leadership: Leadership) {
     let shared = &lessor.shared;
     promotion::run(shared, leadership).await;
-    while shared.consensus.follows_hand_over() {
+    while shared.consensus.monitoring().follows_hand_over() {
         sleep(lease_clock::TICK).await;
     }
     shared.is_armed.send_replace(true);

@@ -11,7 +11,8 @@ use quorate_state::State;
 use tokio::task::spawn_blocking;
 
 use super::permits::MERGES_MAX;
-use crate::{CallerRegistry, Error, Registry, WithHeader, deadline::Deadline, lookups::Page, registry::Shared};
+use crate::LookupRequests;
+use crate::{Error, Registry, WithHeader, deadline::Deadline, lookups::Page, registry::Shared};
 
 /// How long a member may take for a page: enough for the scans of several full merges.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -90,9 +91,9 @@ async fn own_records(
     scan.await.ok()
 }
 
-// === impl CallerRegistry ===
+// === impl LookupRequests ===
 
-impl CallerRegistry {
+impl LookupRequests<'_> {
     /// Lists the callers that the members have seen. Their names and addresses require the permission to operate.
     /// A member without a response is no error: the page names that member.
     #[boxed]
@@ -100,11 +101,19 @@ impl CallerRegistry {
         let service = query.service_key();
         let operate = |key| Permission::Service(ServiceAction::Operate, key);
         let permission = service.map_or(Permission::AnyService(ServiceAction::Operate), operate);
-        let deadline = self.deadline(time_left);
-        let (view, grants) = self.authorize_read(permission, Consistency::Stale, &deadline).await?;
+        let deadline = self.registry.deadline(time_left);
+        let (view, grants) = self
+            .registry
+            .authorize_read(permission, Consistency::Stale, &deadline)
+            .await?;
         // Half of the time remains for the members, so that an overload here does not report them as silent.
         let waiting = deadline.at_most(time_left / 2);
-        let entering = self.shared.caller_lists.merges.enter(self.caller_key(), 1);
+        let entering = self
+            .registry
+            .shared
+            .caller_lists
+            .merges
+            .enter(self.registry.caller_key(), 1);
         let permit = waiting.wait_for(entering).await;
         let _permit = permit.map_err(|_| Error::Overloaded {
             what: format!("{MERGES_MAX} lists of callers"),
@@ -131,18 +140,18 @@ impl CallerRegistry {
                 is_service_missing: is_missing,
             });
         }
-        let (header, value) = (self.header(&view), CallerPage { callers, members, next });
+        let (header, value) = (self.registry.header(&view), CallerPage { callers, members, next });
         Ok(WithHeader { header, value })
     }
 
     /// Requests a page from all members at once, including this member.
     async fn query_members(
-        &self,
+        self,
         query: &CallerQuery,
         operable: &ReadableServices,
         deadline: &Deadline,
     ) -> Vec<(MemberId, Option<CallerRecords>)> {
-        let (consensus, deadline) = (&self.shared.consensus, &deadline.at_most(MEMBER_TIMEOUT));
+        let (consensus, deadline) = (&self.registry.shared.consensus, &deadline.at_most(MEMBER_TIMEOUT));
         let own_id = consensus.identity().member_id;
         let mut members: Vec<_> = consensus.status().members.iter().map(|member| member.id).collect();
         // A member that is joining does not know its own membership yet.
@@ -154,7 +163,7 @@ impl CallerRegistry {
                 if member != own_id {
                     return PeerClient::new(consensus).caller_records(member, query, operable).await;
                 }
-                let own = own_records(self.shared.clone(), query.clone(), operable.clone());
+                let own = own_records(self.registry.shared.clone(), query.clone(), operable.clone());
                 own.await
             });
             (member, response.await.ok().flatten())
@@ -162,7 +171,7 @@ impl CallerRegistry {
         join_all(responses).await
     }
 
-    async fn name_of(&self, record: &CallerRecord, state: &State, readable: &ReadableServices) -> (NameSource, String) {
+    async fn name_of(self, record: &CallerRecord, state: &State, readable: &ReadableServices) -> (NameSource, String) {
         if !record.token.is_empty() {
             return (NameSource::Token, record.token.clone());
         }
@@ -172,7 +181,7 @@ impl CallerRegistry {
         let Some(address) = record.address else {
             return (NameSource::Address, "unknown".to_owned());
         };
-        let (addresses, clock) = (&self.shared.addresses, &*self.shared.clock);
+        let (addresses, clock) = (&self.registry.shared.addresses, &*self.registry.shared.clock);
         // With several services on a host, the address does not show which of them has called.
         match addresses.services_at(address, state.clone(), clock).await.as_slice() {
             [only] if readable.contains(only) && only.namespace == *record.scope.namespace() => {

@@ -37,7 +37,7 @@ type Changes = BTreeMap<MemberId, Addresses>;
 pub(super) fn start(membership: Membership, tasks: &Tasks) {
     let consensus = membership.consensus.clone();
     tasks.spawn("locator", TaskPolicy::Essential, async move {
-        consensus.locate_members().await;
+        consensus.membership().locate_members().await;
     });
     tasks.spawn("addresses", TaskPolicy::Essential, run(membership));
 }
@@ -74,7 +74,7 @@ impl Membership {
             return Ok(());
         }
         let status = self.consensus.status();
-        let reports = self.consensus.member_reports();
+        let reports = self.consensus.membership().member_reports();
         let (mut changes, mut problems) = (Changes::new(), Vec::new());
         for (member, advertised) in moved_members(&self.rules(&status), &reports) {
             match self.check_move(member, advertised, reports[&member.id].run_id).await {
@@ -85,7 +85,7 @@ impl Membership {
         if !changes.is_empty() {
             let _guard = self.change_lock.lock().await;
             let status = self.consensus.status();
-            if status.role == Role::Leader && !self.consensus.is_joint() {
+            if status.role == Role::Leader && !self.consensus.membership().is_joint() {
                 problems.extend(drop_refused(&status.members, &mut changes));
                 self.record(&changes, CHANGE_TIMEOUT)
                     .await
@@ -137,7 +137,10 @@ impl Membership {
         if changes.is_empty() {
             return Ok(());
         }
-        self.consensus.update_members(changes, set_addresses, time_left).await?;
+        self.consensus
+            .membership()
+            .update_members(changes, set_addresses, time_left)
+            .await?;
         for (member, Addresses { peer, client }) in changes {
             let label = self.consensus.label(*member);
             tracing::info!(%member, name = label.name(), %peer, %client, "recorded the new addresses of a member");
@@ -182,7 +185,7 @@ impl Membership {
                 return Err(format!(
                     "member {id} runs at {}, and does not respond at its new peer address: {problem}; start it there \
                      first",
-                    self.consensus.address_in_use(member)
+                    self.consensus.membership().address_in_use(member)
                 ));
             }
             Err(_) => return Ok(()),

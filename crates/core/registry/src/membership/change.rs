@@ -98,10 +98,10 @@ impl Membership {
         if status.role != Role::Leader {
             return Err(ChangeError::NotLeader(status.leader).into());
         }
-        if self.consensus.is_joint() {
+        if self.consensus.membership().is_joint() {
             return Err(busy("another membership change is incomplete"));
         }
-        let _attribution = self.consensus.attribute_to(author);
+        let _attribution = self.consensus.membership().attribute_to(author);
         match request {
             MemberRequest::Add(info) => self.add_as_leader(info, &status, deadline).await,
             MemberRequest::Update {
@@ -146,9 +146,12 @@ impl Membership {
             status,
             leader: self.own_id(),
             silence_max: 2 * self.consensus.timing().election_max,
-            unlinked: ids.clone().filter(|id| !self.consensus.is_linked_with(*id)).collect(),
+            unlinked: ids
+                .clone()
+                .filter(|id| !self.consensus.monitoring().is_linked_with(*id))
+                .collect(),
             disks: ids
-                .filter_map(|id| Some((id, self.consensus.disk_space(id)?)))
+                .filter_map(|id| Some((id, self.consensus.monitoring().disk_space(id)?)))
                 .collect(),
         }
     }
@@ -193,7 +196,7 @@ impl Membership {
             | MembershipChange::Replace { old: id, .. } => Some(self.consensus.label(id)),
             MembershipChange::Finish => None,
         };
-        self.consensus.change_membership(change, time_left).await?;
+        self.consensus.membership().change_membership(change, time_left).await?;
         let name = label.as_ref().and_then(MemberLabel::name);
         tracing::info!(?change, name, "changed the membership");
         Ok(())
@@ -228,7 +231,7 @@ impl Membership {
 
     /// Transfers leadership, so that another member can make the change. The requester retries it there.
     async fn step_down(&self, deadline: &Deadline) -> ChangeFailure {
-        let Some(successor) = self.consensus.transfer_candidate() else {
+        let Some(successor) = self.consensus.succession().transfer_candidate() else {
             let problem = "the leader has to transfer leadership first, and no other voter responds".to_owned();
             return ChangeFailure::Retryable(ChangeError::Busy(problem));
         };
@@ -237,6 +240,7 @@ impl Membership {
         };
         let leader = self
             .consensus
+            .succession()
             .hand_over(successor, LeaderCause::Leaving, time_left.min(TRANSFER_TIMEOUT))
             .await;
         ChangeError::NotLeader(leader).into()
@@ -299,6 +303,7 @@ impl Membership {
             Some(id) => id,
             None => self
                 .consensus
+                .succession()
                 .transfer_candidate()
                 .ok_or_else(|| no_transfer_target(&rules))?,
         };
@@ -308,7 +313,7 @@ impl Membership {
         }
         let is_responsive = rules
             .find(to)
-            .is_some_and(|member| self.consensus.is_responsive(member));
+            .is_some_and(|member| self.consensus.succession().is_responsive(member));
         let label = self.consensus.label(to);
         if !is_responsive {
             let reason =
@@ -316,8 +321,8 @@ impl Membership {
             return Err(ChangeFailure::Retryable(ChangeError::Refused(reason)));
         }
         let time_left = deadline.left().map_err(|_| out_of_time())?;
-        self.consensus.note_chosen_leader(to);
-        match self.consensus.transfer_leadership(to, time_left).await {
+        self.consensus.succession().note_chosen_leader(to);
+        match self.consensus.succession().transfer_leadership(to, time_left).await {
             Some(leader) if leader == to => Ok(outcome(to, true)),
             Some(other) => {
                 let other = self.consensus.label(other);

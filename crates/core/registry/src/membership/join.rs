@@ -84,14 +84,14 @@ impl Membership {
     ) -> Result<MemberId, JoinError> {
         let unknown = || retry(format!("the address of leader {leader} is not known yet"));
         let leading = self.consensus.member(leader).ok_or_else(unknown)?;
-        let address = self.consensus.address_in_use(&leading);
+        let address = self.consensus.membership().address_in_use(&leading);
         let applicant = Applicant { quota: 0, ..applicant };
         let time_left = deadline.left().map_err(|_| retry(OUT_OF_TIME))?;
         let response = request_join(&self.connector, &address, &applicant, time_left).await;
         let admitted = response.map_err(|error| match error {
             PeerRequestError::Postponed { is_running: true, .. } => JoinError::Running(error.to_string()),
             PeerRequestError::Unreachable { .. } | PeerRequestError::Postponed { .. }
-                if !self.consensus.leader_responds() =>
+                if !self.consensus.membership().leader_responds() =>
             {
                 retry(format!("leader {}: {error}; {NO_QUORUM_ADVICE}", leading.label()))
             }
@@ -242,7 +242,12 @@ impl Membership {
         let mut backoff = LEADER_RETRY;
         loop {
             let time_left = deadline.left().map_err(|_| retry(OUT_OF_TIME))?;
-            match self.consensus.add_learner(id, info.clone(), time_left).await {
+            match self
+                .consensus
+                .membership()
+                .add_learner(id, info.clone(), time_left)
+                .await
+            {
                 Ok(()) => break,
                 Err(MembershipError::InProgress) => backoff.wait().await,
                 Err(MembershipError::Refused(reason)) => return Err(JoinError::Refused(reason)),

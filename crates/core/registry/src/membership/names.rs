@@ -19,8 +19,11 @@ impl Membership {
             return Ok(());
         }
         let _guard = self.change_lock.lock().await;
-        let (status, mut reports) = (self.consensus.status(), self.consensus.member_reports());
-        if status.role != Role::Leader || self.consensus.is_joint() || self.rules(&status).cannot_commit().is_some() {
+        let (status, mut reports) = (self.consensus.status(), self.consensus.membership().member_reports());
+        if status.role != Role::Leader
+            || self.consensus.membership().is_joint()
+            || self.rules(&status).cannot_commit().is_some()
+        {
             return Ok(());
         }
         let (mut members, mut changes) = (status.members, BTreeMap::new());
@@ -44,6 +47,7 @@ impl Membership {
         }
         let recorded = self
             .consensus
+            .membership()
             .update_members(&changes, set_labels, CHANGE_TIMEOUT)
             .await;
         recorded.map_err(|error| error.to_string())?;

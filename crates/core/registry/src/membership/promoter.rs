@@ -84,17 +84,18 @@ async fn run_step(membership: &Membership) -> Result<(), String> {
         return Ok(());
     }
     membership.leader_term.led_for(status.term, membership.clock.now());
-    match next_step(&membership.rules(&status), consensus.is_joint()) {
+    match next_step(&membership.rules(&status), consensus.membership().is_joint()) {
         None => Ok(()),
         Some(PromoterStep::Apply(change)) => {
             let deadline = membership.deadline(CHANGE_TIMEOUT);
             membership.apply_change_unless_replaced(change, &deadline).await
         }
         Some(PromoterStep::TransferLeadership) => {
-            let Some(successor) = consensus.transfer_candidate() else {
+            let Some(successor) = consensus.succession().transfer_candidate() else {
                 return Err("the leader is to be replaced, and no other voter responds".to_owned());
             };
             consensus
+                .succession()
                 .hand_over(successor, LeaderCause::Leaving, CHANGE_TIMEOUT)
                 .await;
             Ok(())

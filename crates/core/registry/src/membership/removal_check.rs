@@ -65,9 +65,11 @@ async fn run(membership: Membership, reader: Reader<Consensus>) {
 
 impl Membership {
     fn may_be_removed(&self, staleness: Option<Duration>) -> bool {
-        let settled = self.consensus.committed_members();
+        let settled = self.consensus.membership().committed_members();
         let is_missing = settled.is_some_and(|members| !members.contains(&self.own_id()));
-        is_missing || self.consensus.is_leaving() || staleness.is_none_or(|staleness| staleness > SILENCE_MAX)
+        is_missing
+            || self.consensus.membership().is_leaving()
+            || staleness.is_none_or(|staleness| staleness > SILENCE_MAX)
     }
 
     /// Queries the other members, until one reports that this member was removed.
@@ -77,7 +79,7 @@ impl Membership {
             if member.id == own.member_id {
                 continue;
             }
-            let address = self.consensus.address_in_use(&member);
+            let address = self.consensus.membership().address_in_use(&member);
             let response = request_removal_status(&self.connector, &address, own, limits::FORWARD_QUOTA, QUERY_TIMEOUT);
             match response.await {
                 Ok(true) => return true,
@@ -106,7 +108,7 @@ impl Membership {
             ..self.consensus.identity()
         };
         let time_left = 2 * CONFIRM_TIMEOUT;
-        let address = self.consensus.address_in_use(&leader);
+        let address = self.consensus.membership().address_in_use(&leader);
         let response = request_removal_status(&self.connector, &address, identity, 0, time_left).await;
         response.unwrap_or(false)
     }
@@ -125,7 +127,7 @@ impl Membership {
         let applied = deadline.wait_for(self.consensus.wait_applied(confirmed.ok()?)).await;
         applied.ok()?.ok()?;
         let last = self.consensus.view().last_member();
-        let settled = self.consensus.committed_members()?;
+        let settled = self.consensus.membership().committed_members()?;
         Some(if settled.contains(&member_id) {
             MemberIdState::Member
         } else if last.is_some_and(|last| member_id <= last) {

@@ -97,14 +97,32 @@ impl Registry {
     }
 }
 
-// === impl CallerRegistry ===
+// === impl MemberRequests ===
+
+/// The requests about members, upgrades and backups.
+#[derive(Debug, Clone, Copy)]
+pub struct MemberRequests<'a> {
+    pub(crate) registry: &'a CallerRegistry,
+}
 
 impl CallerRegistry {
+    /// The requests about members, upgrades and backups.
+    pub fn members(&self) -> MemberRequests<'_> {
+        MemberRequests { registry: self }
+    }
+}
+
+impl MemberRequests<'_> {
     /// Returns the members, as the leader sees them. Clients need their addresses, so that this requires no token.
     /// Without the permission to read the cluster, the progress of each member is missing.
     #[boxed]
     pub async fn list_members(&self, time_left: Duration) -> Result<WithHeader<MemberList>, Error> {
-        let mut value = self.shared.membership.list(&self.shared.deadline(time_left)).await?;
+        let mut value = self
+            .registry
+            .shared
+            .membership
+            .list(&self.registry.shared.deadline(time_left))
+            .await?;
         if !self.may_read_cluster() {
             value.snapshot_percentages.clear();
             for member in &mut value.members {
@@ -116,21 +134,22 @@ impl CallerRegistry {
 
     /// Whether the caller may see the details of the status. Does not record a refusal, because the rest needs no
     /// permission.
-    pub(crate) fn may_read_cluster(&self) -> bool {
-        let grants = self.grants(&self.shared.consensus.view());
+    pub(crate) fn may_read_cluster(self) -> bool {
+        let grants = self.registry.grants(&self.registry.shared.consensus.view());
         grants.allows(&Permission::Cluster(ClusterAction::Read).into())
     }
 
     /// Checks the permission to manage the cluster. Once access is enforced, by a view that a quorum has confirmed:
     /// membership changes carry no revision of the access rules.
-    async fn authorize_management(&self, action: ClusterAction, deadline: &Deadline) -> Result<(), Error> {
-        let is_enforced = self.shared.consensus.view().access().is_enforced();
+    async fn authorize_management(self, action: ClusterAction, deadline: &Deadline) -> Result<(), Error> {
+        let is_enforced = self.registry.shared.consensus.view().access().is_enforced();
         let consistency = if is_enforced {
             Consistency::Linearizable
         } else {
             Consistency::Stale
         };
-        self.authorize_read(Permission::Cluster(action), consistency, deadline)
+        self.registry
+            .authorize_read(Permission::Cluster(action), consistency, deadline)
             .await?;
         Ok(())
     }
@@ -139,9 +158,13 @@ impl CallerRegistry {
     #[boxed]
     pub async fn self_test(&self, time_left: Duration) -> Result<WithHeader<SelfTest>, Error> {
         let permission = Permission::Cluster(ClusterAction::Read);
-        let deadline = self.shared.deadline(time_left);
-        self.authorize_read(permission, Consistency::Stale, &deadline).await?;
-        let result = deadline.wait_for(self.shared.consensus.self_test()).await?;
+        let deadline = self.registry.shared.deadline(time_left);
+        self.registry
+            .authorize_read(permission, Consistency::Stale, &deadline)
+            .await?;
+        let result = deadline
+            .wait_for(self.registry.shared.consensus.monitoring().self_test())
+            .await?;
         Ok(self.with_leader_header(result))
     }
 
@@ -149,11 +172,13 @@ impl CallerRegistry {
     #[boxed]
     pub async fn upgrade_status(&self, time_left: Duration) -> Result<WithHeader<UpgradeStatus>, Error> {
         let permission = Permission::Cluster(ClusterAction::Read);
-        let deadline = self.shared.deadline(time_left);
-        self.authorize_read(permission, Consistency::Stale, &deadline).await?;
-        let members = self.shared.membership.versions().await;
+        let deadline = self.registry.shared.deadline(time_left);
+        self.registry
+            .authorize_read(permission, Consistency::Stale, &deadline)
+            .await?;
+        let members = self.registry.shared.membership.versions().await;
         let value = UpgradeStatus {
-            level: self.shared.consensus.view().feature_level(),
+            level: self.registry.shared.consensus.view().feature_level(),
             target: FeatureLevel::NEWEST,
             members,
         };
@@ -161,9 +186,10 @@ impl CallerRegistry {
     }
 
     /// The tokens that may save snapshots without a rule for the keys in them. Empty unless the caller manages the cluster.
-    pub fn backup_tokens(&self) -> Vec<TokenId> {
-        let state = self.shared.consensus.view();
+    pub fn backup_tokens(self) -> Vec<TokenId> {
+        let state = self.registry.shared.consensus.view();
         let is_allowed = self
+            .registry
             .grants(&state)
             .allows(&Permission::Cluster(ClusterAction::Manage).into());
         let tokens = state.access().backup_tokens().iter().copied();
@@ -171,14 +197,19 @@ impl CallerRegistry {
     }
 
     /// Raises the feature level to the newest one. Returns the level, and whether it changed.
-    pub async fn finish_upgrade(&self, time_left: Duration) -> Result<WithHeader<(FeatureLevel, bool)>, Error> {
-        self.authorize_management(ClusterAction::Manage, &self.shared.deadline(time_left))
+    pub async fn finish_upgrade(self, time_left: Duration) -> Result<WithHeader<(FeatureLevel, bool)>, Error> {
+        self.authorize_management(ClusterAction::Manage, &self.registry.shared.deadline(time_left))
             .await?;
-        self.shared.membership.check_upgrade().await?;
+        self.registry.shared.membership.check_upgrade().await?;
         let (WithHeader { value, .. }, _) = self.change_members(MemberRequest::FinishUpgrade, time_left).await?;
         // This member may lag behind the leader.
-        let deadline = self.shared.deadline(time_left);
-        let view = self.shared.reader.read(Consistency::Linearizable, &deadline).await;
+        let deadline = self.registry.shared.deadline(time_left);
+        let view = self
+            .registry
+            .shared
+            .reader
+            .read(Consistency::Linearizable, &deadline)
+            .await;
         let level = view.map_or(FeatureLevel::NEWEST, |view| view.state.feature_level());
         Ok(self.with_leader_header((level, value.changed)))
     }
@@ -190,25 +221,35 @@ impl CallerRegistry {
         request: MemberRequest,
         time_left: Duration,
     ) -> Result<(WithHeader<MemberOutcome>, Vec<String>), Error> {
-        let deadline = self.shared.deadline(time_left);
+        let deadline = self.registry.shared.deadline(time_left);
         self.authorize_management(ClusterAction::Manage, &deadline).await?;
-        let warnings = self.shared.change_warnings(&request, &deadline).await?;
-        let now_ms = self.shared.clock.wall_ms();
+        let warnings = self.registry.shared.change_warnings(&request, &deadline).await?;
+        let now_ms = self.registry.shared.clock.wall_ms();
         let target = || vec![format!("{request:?}")];
-        let audit = self.shared.audit.begin(&self.caller, now_ms, target, &deadline).await?;
-        let author = self.author(&self.shared.consensus.view());
-        let changed = self.shared.membership.request(request.clone(), author, &deadline).await;
+        let audit = self
+            .registry
+            .shared
+            .audit
+            .begin(&self.registry.caller, now_ms, target, &deadline)
+            .await?;
+        let author = self.registry.author(&self.registry.shared.consensus.view());
+        let changed = self
+            .registry
+            .shared
+            .membership
+            .request(request.clone(), author, &deadline)
+            .await;
         audit.finish(
             &changed
                 .clone()
-                .map(|_| self.shared.reader.current_view().state.revision()),
+                .map(|_| self.registry.shared.reader.current_view().state.revision()),
         );
         let value = changed?;
         if !matches!(request, MemberRequest::TransferLeader(_)) {
             return Ok((self.with_leader_header(value), warnings));
         }
         // The next reads on this member should report the new leader.
-        let (consensus, id) = (&self.shared.consensus, value.member_id);
+        let (consensus, id) = (&self.registry.shared.consensus, value.member_id);
         let followed = consensus.wait_leader_matches(|leader| leader == Some(id));
         let _in_time = deadline.wait_for(followed).await;
         // Headers learn of a new leader a moment later, and this one must not contradict its response.
@@ -218,8 +259,8 @@ impl CallerRegistry {
         Ok((response, warnings))
     }
 
-    fn with_leader_header<T>(&self, value: T) -> WithHeader<T> {
-        let mut header = self.header(&self.shared.reader.current_view());
+    fn with_leader_header<T>(self, value: T) -> WithHeader<T> {
+        let mut header = self.registry.header(&self.registry.shared.reader.current_view());
         header.staleness = None;
         WithHeader { header, value }
     }

@@ -93,14 +93,14 @@ impl Spares {
             return Ok(());
         }
         let rules = self.membership.rules(&status);
-        for (id, report) in consensus.member_reports() {
+        for (id, report) in consensus.membership().member_reports() {
             self.history.note_process(id, report.run_id);
         }
         self.history
-            .observe(&rules, &consensus.member_health(rules.silence_max), now);
+            .observe(&rules, &consensus.monitoring().member_health(rules.silence_max), now);
         let conditions = self.history.conditions();
         self.unusable = unusable_spares(&rules, &conditions);
-        if lock.is_err() || consensus.is_joint() {
+        if lock.is_err() || consensus.membership().is_joint() {
             return Ok(());
         }
         match decide(&rules, &conditions, self.replace_after) {
@@ -131,7 +131,7 @@ impl Spares {
         let proposed = Box::pin(consensus.propose(self.membership.own_id(), command, CHANGE_TIMEOUT)).await;
         let applied = proposed.map_err(|error| format!("the test entry before an exchange of voters: {error}"))?;
         // The followers can commit without the disk of the leader, which also keeps its vote.
-        if cause == ExchangeCause::Spread && !consensus.flushes_log_within(CHANGE_TIMEOUT).await {
+        if cause == ExchangeCause::Spread && !consensus.monitoring().flushes_log_within(CHANGE_TIMEOUT).await {
             return Err("the leader has not stored the test entry before an exchange of voters".to_owned());
         }
         let cluster = consensus.view().cluster().ok_or("the cluster is not bootstrapped")?;
@@ -141,7 +141,7 @@ impl Spares {
     async fn exchange(&self, exchange: Exchange, judged: &Status) -> Result<(), String> {
         let consensus = &self.membership.consensus;
         let (voter, spare) = (consensus.label(exchange.voter), consensus.label(exchange.spare));
-        let result = consensus.exchange(exchange, judged, CHANGE_TIMEOUT).await;
+        let result = consensus.membership().exchange(exchange, judged, CHANGE_TIMEOUT).await;
         // After a timeout, the first entry is in the log, and the promoter finishes the change.
         let has_begun = consensus
             .member(exchange.spare)

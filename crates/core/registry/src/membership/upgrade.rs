@@ -63,7 +63,7 @@ impl Membership {
 
     async fn version_of(&self, member: &Member, limit: Duration) -> MemberVersion {
         let own = self.consensus.identity();
-        let peer_address = self.consensus.address_in_use(member);
+        let peer_address = self.consensus.membership().address_in_use(member);
         let report = if member.id == own.member_id {
             Ok(self.consensus.node_report())
         } else {

@@ -19,12 +19,25 @@ impl Registry {
     }
 }
 
-// === impl CallerRegistry ===
+// === impl PropagationRequests ===
+
+/// The barrier of writes, and the cached responses that it waits for.
+#[derive(Debug, Clone, Copy)]
+pub struct PropagationRequests<'a> {
+    pub(crate) registry: &'a CallerRegistry,
+}
 
 impl CallerRegistry {
+    /// The barrier of writes, and the cached responses that it waits for.
+    pub fn propagation(&self) -> PropagationRequests<'_> {
+        PropagationRequests { registry: self }
+    }
+}
+
+impl PropagationRequests<'_> {
     /// The watchers that a change of an override waits for. That of a copy does not concern mirrors.
-    pub fn scope_of_override(&self, target: &AnyOverrideTarget) -> WrittenScope {
-        let (scope, state) = (WatchScope::from(target), self.shared.consensus.view());
+    pub fn scope_of_override(self, target: &AnyOverrideTarget) -> WrittenScope {
+        let (scope, state) = (WatchScope::from(target), self.registry.shared.consensus.view());
         if let AnyOverrideTarget::InstanceOrZone(OverrideTarget::Disable { key } | OverrideTarget::Weight { key }) =
             target
             && state.instance(key).is_some_and(|it| it.origin().is_some())
@@ -53,26 +66,26 @@ impl CallerRegistry {
             revision: written.revision,
             waiting_elsewhere: Vec::new(),
         };
-        let barrier = &self.shared.propagation;
+        let barrier = &self.registry.shared.propagation;
         barrier
-            .wait(self.caller_key(), &write, wait.as_duration(), time_left)
+            .wait(self.registry.caller_key(), &write, wait.as_duration(), time_left)
             .await
     }
 
     /// Records that the caller caches the instances of a service, so that writes wait for that cache.
-    pub fn record_cached(&self, service: &ServiceKey, cache: Cache) {
-        let local = self.shared.propagation.local();
-        let exists = || self.shared.consensus.view().service(service).is_some();
+    pub fn record_cached(self, service: &ServiceKey, cache: Cache) {
+        let local = self.registry.shared.propagation.local();
+        let exists = || self.registry.shared.consensus.view().service(service).is_some();
         local
             .caches()
-            .add_service(service, cache, self.shared.clock.now(), exists);
+            .add_service(service, cache, self.registry.shared.clock.now(), exists);
         local.client_bound().add(cache.time);
     }
 
     /// The same for the readable services that have this name in any letter case.
-    pub fn record_cached_in_any_case(&self, service: &ServiceKey, cache: Cache) {
-        let state = self.shared.consensus.view();
-        let readable = self.grants(&state).readable();
+    pub fn record_cached_in_any_case(self, service: &ServiceKey, cache: Cache) {
+        let state = self.registry.shared.consensus.view();
+        let readable = self.registry.grants(&state).readable();
         for found in state.services_in_any_case(&service.namespace, &service.service) {
             if readable.contains(found.key()) {
                 self.record_cached(found.key(), cache);
@@ -81,13 +94,13 @@ impl CallerRegistry {
     }
 
     /// The same for all readable services of a namespace.
-    pub fn record_cached_namespace(&self, namespace: &NamespaceName, cache: Cache) {
-        let local = self.shared.propagation.local();
-        let readable = self.grants(&self.shared.consensus.view()).readable();
+    pub fn record_cached_namespace(self, namespace: &NamespaceName, cache: Cache) {
+        let local = self.registry.shared.propagation.local();
+        let readable = self.registry.grants(&self.registry.shared.consensus.view()).readable();
         if readable.reaches(namespace) {
             local
                 .caches()
-                .add_namespace((namespace.clone(), readable), cache, self.shared.clock.now());
+                .add_namespace((namespace.clone(), readable), cache, self.registry.shared.clock.now());
             local.client_bound().add(cache.time);
         }
     }

@@ -15,7 +15,7 @@ impl CallerRegistry {
 
     /// The reachable voters that work with a quorum, the best first. Empty while this member leads.
     pub fn peers_with_quorum(&self) -> Vec<MemberId> {
-        self.shared.consensus.peers_with_quorum()
+        self.shared.consensus.monitoring().peers_with_quorum()
     }
 
     /// Identifies the caller to other members, if its token is valid.

@@ -51,7 +51,7 @@ impl Verdict {
 impl Shared {
     /// The problems of links and disks, and those in the `status` of this member. The most severe is first.
     pub(crate) fn problems(&self, status: &NodeStatus) -> Vec<Problem> {
-        let mut problems = self.consensus.problems();
+        let mut problems = self.consensus.monitoring().problems();
         let id = self.consensus.identity().member_id;
         let own = |kind, fault: &str, advice: &str| Problem {
             kind,
@@ -59,7 +59,7 @@ impl Shared {
             message: format!("{} {fault}", member_name(status, id)),
             advice: advice.to_owned(),
         };
-        if self.consensus.is_isolated() && Verdict::of(&problems) != Verdict::Unavailable {
+        if self.consensus.monitoring().is_isolated() && Verdict::of(&problems) != Verdict::Unavailable {
             let advice = "use another member until the other problems are repaired";
             problems.push(own(
                 ProblemKind::NoQuorum,

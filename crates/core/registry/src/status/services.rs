@@ -7,7 +7,7 @@ use quorate_consensus::{Problem, ProblemKind};
 use quorate_model::{Availability, Health, NamespaceName, Revision, ServiceKey, ServiceName};
 use quorate_state::{Service, State};
 
-use crate::CallerRegistry;
+use crate::CatalogReads;
 
 /// The services that are kept, and those that a status names.
 const KEPT_MAX: usize = 1_000;
@@ -30,19 +30,19 @@ struct Search {
     found: Vec<(ServiceKey, String)>,
 }
 
-impl CallerRegistry {
+impl CatalogReads<'_> {
     /// The problems of the services that the caller may read.
-    pub(crate) fn service_problems(&self) -> Vec<Problem> {
-        let state = self.shared.consensus.view();
-        let clock = &self.shared.clock;
-        let mut search = self.shared.down_services.0.lock();
+    pub(crate) fn service_problems(self) -> Vec<Problem> {
+        let state = self.registry.shared.consensus.view();
+        let clock = &self.registry.shared.clock;
+        let mut search = self.registry.shared.down_services.0.lock();
         let started_at = clock.now();
         if search.revision != state.revision() && search.paused_until <= started_at {
             search.found = find(&state);
             search.revision = state.revision();
             search.paused_until = started_at + clock.now().saturating_sub(started_at) * PAUSE_PER_SEARCH_TIME;
         }
-        let readable = self.grants(&state).readable();
+        let readable = self.registry.grants(&state).readable();
         let named = search.found.iter().filter(|(key, _)| readable.contains(key));
         let problems = named.take(NAMED_MAX).map(|(key, fault)| Problem {
             kind: ProblemKind::ServiceDown,

@@ -18,7 +18,7 @@ const LOG_INTERVAL: Duration = Duration::from_millis(250);
 /// The zone of each voter.
 type Voters = BTreeMap<MemberId, Option<ZoneName>>;
 
-/// See [`Consensus::healthy_links`].
+/// See `Monitoring::healthy_links`.
 type Links = BTreeMap<MemberId, Vec<MemberId>>;
 
 /// Whether the cluster survives the loss of a zone.
@@ -40,7 +40,7 @@ impl Shared {
             return Vec::new();
         }
         let (voters, sets) = (voters_of(&status.members), self.consensus.voter_sets());
-        let links = self.consensus.healthy_links();
+        let links = self.consensus.monitoring().healthy_links();
         // A member that is cut off knows nothing about the health of the others.
         let is_informed = status.ready && Verdict::of(problems) != Verdict::Unavailable;
         let zones = zones_of(&voters).into_iter().map(|zone| ZoneSurvival {
@@ -64,7 +64,7 @@ impl Shared {
         // This member may not have received the previous change yet.
         let members = self.membership.list(deadline).await?.members;
         // An added node has not started, so its health is unknown.
-        let links = (!matches!(request, MemberRequest::Add(_))).then(|| self.consensus.healthy_links());
+        let links = (!matches!(request, MemberRequest::Add(_))).then(|| self.consensus.monitoring().healthy_links());
         let mut all = warnings(&voters_of(&members), &voters_after(&members, request), links.as_ref());
         all.extend(spare_warning(&members, request));
         Ok(all)
@@ -81,9 +81,9 @@ async fn log_warnings(consensus: Consensus) {
     loop {
         let status = consensus.status();
         let after = voters_of(&status.members);
-        if after != before && !consensus.is_joint() {
+        if after != before && !consensus.membership().is_joint() {
             if status.role == Role::Leader {
-                for warning in warnings(&before, &after, Some(&consensus.healthy_links())) {
+                for warning in warnings(&before, &after, Some(&consensus.monitoring().healthy_links())) {
                     tracing::warn!(warning, "the voters or their zones have changed");
                 }
             }

@@ -22,25 +22,41 @@ const PAGE_TIME: Duration = Duration::from_millis(500);
 
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
+/// The requests about events and past states.
+#[derive(Debug, Clone, Copy)]
+pub struct TimelineRequests<'a> {
+    pub(crate) registry: &'a CallerRegistry,
+}
+
 impl CallerRegistry {
+    /// The requests about events and past states.
+    pub fn timeline(&self) -> TimelineRequests<'_> {
+        TimelineRequests { registry: self }
+    }
+}
+
+impl<'a> TimelineRequests<'a> {
     /// Catches up with the cluster if there is a quorum, so that the following queries include all earlier writes.
     /// Returns whether it has.
-    pub async fn catch_up_timeline(&self, time_left: Duration) -> bool {
-        self.shared.readiness.is_ready() && self.confirm(&self.deadline(time_left / 2)).await
+    pub async fn catch_up_timeline(self, time_left: Duration) -> bool {
+        self.registry.shared.readiness.is_ready() && self.registry.confirm(&self.registry.deadline(time_left / 2)).await
     }
 
     /// Lists the events that the caller may read, up to the current view. Catches up first if it lists the newest ones.
     #[boxed]
     pub async fn list_events(&self, query: &EventQuery, time_left: Duration) -> Result<WithHeader<EventPage>, Error> {
-        let deadline = self.deadline(time_left);
+        let deadline = self.registry.deadline(time_left);
         let is_confirmed = query.is_backward() && self.catch_up_timeline(time_left).await;
         let permission = match &query.selection {
             Selection::Service(service) | Selection::OnlyService(service) => read_service(service),
             Selection::Namespace(_) | Selection::All | Selection::Clock => Permission::Token,
         };
-        let own_ms = self.shared.clock.wall_ms();
+        let own_ms = self.registry.shared.clock.wall_ms();
         let (view, grants, _admission) = self.begin_scan(permission, query.known_revision(), &deadline).await?;
-        let (header, slice) = (self.header(&view), self.deadline(PAGE_TIME.min(deadline.left()? / 2)));
+        let (header, slice) = (
+            self.registry.header(&view),
+            self.registry.deadline(PAGE_TIME.min(deadline.left()? / 2)),
+        );
         let page = query.run(self.timeline_store()?, grants, header.revision, &slice);
         let mut value = deadline.wait_for(page).await?;
         let (known_ms, now_ms) = times(&view, own_ms, is_confirmed);
@@ -49,14 +65,16 @@ impl CallerRegistry {
     }
 
     /// Waits until the timeline has a revision after this one.
-    pub async fn timeline_passed(&self, revision: Revision) {
-        let Some(store) = &self.shared.timeline else { return };
+    pub async fn timeline_passed(self, revision: Revision) {
+        let Some(store) = &self.registry.shared.timeline else {
+            return;
+        };
         let mut recorded = store.subscribe();
         let _is_open = recorded.wait_for(|last| *last > revision).await.is_ok();
     }
 
     /// Whether this member still asks the others for a part of these gaps.
-    pub fn may_fill(&self, gaps: &[Gap]) -> bool {
+    pub fn may_fill(self, gaps: &[Gap]) -> bool {
         let overlaps = |missing: &Gap| (gaps.iter()).any(|gap| gap.first <= missing.last && missing.first <= gap.last);
         !gaps.is_empty() && self.timeline_store().is_ok_and(|it| it.missing().iter().any(overlaps))
     }
@@ -70,11 +88,11 @@ impl CallerRegistry {
         page: &PageRequest<InstanceId>,
         time_left: Duration,
     ) -> Result<WithHeader<PastInstances>, Error> {
-        let deadline = self.deadline(time_left);
+        let deadline = self.registry.deadline(time_left);
         let known = match moment {
             Moment::TimeMs(at_ms) => {
                 // The "now" of a client whose clock is slightly ahead.
-                let ahead_ms = at_ms.saturating_sub(self.shared.clock.wall_ms());
+                let ahead_ms = at_ms.saturating_sub(self.registry.shared.clock.wall_ms());
                 if (1..=CLOCK_SKEW_MS_MAX).contains(&ahead_ms) {
                     sleep(Duration::from_millis(ahead_ms + 1).min(time_left / 2)).await;
                 }
@@ -82,10 +100,13 @@ impl CallerRegistry {
             }
             Moment::Revision(revision) => Some(revision),
         };
-        let own_ms = self.shared.clock.wall_ms();
+        let own_ms = self.registry.shared.clock.wall_ms();
         let is_confirmed = self.catch_up_timeline(deadline.left()?).await;
         let (view, _, _admission) = self.begin_scan(read_service(service), known, &deadline).await?;
-        let (header, rewind) = (self.header(&view), self.rewind(&view, service, own_ms, is_confirmed)?);
+        let (header, rewind) = (
+            self.registry.header(&view),
+            self.rewind(&view, service, own_ms, is_confirmed)?,
+        );
         let instances = rewind.instances(targets(&view.state, service), moment, page);
         let value = deadline.wait_for(instances).await??;
         Ok(WithHeader { header, value })
@@ -99,11 +120,14 @@ impl CallerRegistry {
         query: ChartQuery,
         time_left: Duration,
     ) -> Result<WithHeader<Chart>, Error> {
-        let deadline = self.deadline(time_left);
-        let own_ms = self.shared.clock.wall_ms();
+        let deadline = self.registry.deadline(time_left);
+        let own_ms = self.registry.shared.clock.wall_ms();
         let is_confirmed = self.catch_up_timeline(deadline.left()?).await;
         let (view, _, _admission) = self.begin_scan(read_service(service), None, &deadline).await?;
-        let (header, rewind) = (self.header(&view), self.rewind(&view, service, own_ms, is_confirmed)?);
+        let (header, rewind) = (
+            self.registry.header(&view),
+            self.rewind(&view, service, own_ms, is_confirmed)?,
+        );
         let chart = query.run(&rewind, targets(&view.state, service));
         let value = deadline.wait_for(chart).await?;
         Ok(WithHeader { header, value })
@@ -111,7 +135,7 @@ impl CallerRegistry {
 
     /// Judges the caller by a view that contains `known`, waits until the timeline has that view, and admits a scan.
     async fn begin_scan(
-        &self,
+        self,
         permission: Permission,
         known: Option<Revision>,
         deadline: &Deadline,
@@ -123,34 +147,39 @@ impl CallerRegistry {
         let at_least = |revision| Consistency::AtLeast { epoch: None, revision };
         let consistency = known.map_or(Consistency::Stale, at_least);
         // The token of the administrator is local, so a restarted member needs no quorum to trust it.
-        let is_administrator = self.caller.is_administrator() && !self.caller.has_replaced_admin_token();
-        let (view, grants) = if is_administrator && self.shared.had_state_at_start {
+        let is_administrator =
+            self.registry.caller.is_administrator() && !self.registry.caller.has_replaced_admin_token();
+        let (view, grants) = if is_administrator && self.registry.shared.had_state_at_start {
             (
-                self.shared.reader.read(consistency, deadline).await?,
+                self.registry.shared.reader.read(consistency, deadline).await?,
                 Grants::Everything,
             )
         } else {
-            self.authorize_read(permission, consistency, deadline).await?
+            self.registry.authorize_read(permission, consistency, deadline).await?
         };
         let recorded = self.timeline_store()?.recorded(view.state.revision());
         if !deadline.wait_for(recorded).await? {
             return Err(overloaded("changes that its timeline has not loaded or recorded yet"));
         }
         let admission = deadline
-            .wait_for(self.shared.timeline_scans.enter(self.caller_key(), 1))
+            .wait_for(self.registry.shared.timeline_scans.enter(self.registry.caller_key(), 1))
             .await;
         let admission = admission.map_err(|_| overloaded(&format!("{} scans of the timeline", super::SCANS_MAX)))?;
         Ok((view, grants, admission))
     }
 
-    fn timeline_store(&self) -> Result<&Store, Error> {
-        self.shared.timeline.as_ref().ok_or_else(|| Error::OutsideTimeline {
-            problem: "the timeline of this member is off: set timeline_bytes_max, or use another member".to_owned(),
-        })
+    fn timeline_store(self) -> Result<&'a Store, Error> {
+        self.registry
+            .shared
+            .timeline
+            .as_ref()
+            .ok_or_else(|| Error::OutsideTimeline {
+                problem: "the timeline of this member is off: set timeline_bytes_max, or use another member".to_owned(),
+            })
     }
 
-    fn rewind<'a>(
-        &'a self,
+    fn rewind(
+        self,
         view: &ReadView,
         service: &'a ServiceKey,
         own_ms: u64,

@@ -15,13 +15,26 @@ use crate::{
     watches::{KeyWatch, Parts, WatchStream, Watcher},
 };
 
+/// The requests that open and list streams of changes.
+#[derive(Debug, Clone, Copy)]
+pub struct WatchRequests<'a> {
+    pub(crate) registry: &'a CallerRegistry,
+}
+
 impl CallerRegistry {
+    /// The requests that open and list streams of changes.
+    pub fn watches(&self) -> WatchRequests<'_> {
+        WatchRequests { registry: self }
+    }
+}
+
+impl WatchRequests<'_> {
     /// Opens a watch stream for a client.
-    pub fn watch(&self, watcher: Watcher) -> Result<(Header, WatchStream), Error> {
-        let (parts, hub) = (self.watch_parts()?, self.shared.consensus.hub());
+    pub fn watch(self, watcher: Watcher) -> Result<(Header, WatchStream), Error> {
+        let (parts, hub) = (self.watch_parts()?, self.registry.shared.consensus.hub());
         let session = hub.open_session(watcher);
         let session = session.ok_or_else(|| self.too_many(format!("{} watch streams", hub.status().sessions)))?;
-        let header = self.header(&self.shared.reader.current_view());
+        let header = self.registry.header(&self.registry.shared.reader.current_view());
         Ok((header, WatchStream::new(session, parts)))
     }
 
@@ -35,38 +48,39 @@ impl CallerRegistry {
     ) -> Result<(Header, KeyWatch), Error> {
         let parts = self.watch_parts()?;
         let watch = KeyWatch::open(parts, client, scope, from).await?;
-        Ok((self.header(&self.shared.reader.current_view()), watch))
+        Ok((self.registry.header(&self.registry.shared.reader.current_view()), watch))
     }
 
     /// A token that ends a watch stream when this member is cut off from the quorum.
-    pub fn cut_off(&self) -> CancellationToken {
-        self.shared.cut_off.token()
+    pub fn cut_off(self) -> CancellationToken {
+        self.registry.shared.cut_off.token()
     }
 
     /// Opens the session of an xDS stream, with its part of the limit of watch streams. `bound` is that of its client.
-    pub fn open_proxy(&self, client: ProxyClient, bound: Duration) -> Result<(ProxySession, Share), Error> {
-        let (share, hub) = (self.watch_parts()?.share, self.shared.consensus.hub());
-        let session = ProxySession::open(hub, client, Box::new(self.clone()));
+    pub fn open_proxy(self, client: ProxyClient, bound: Duration) -> Result<(ProxySession, Share), Error> {
+        let (share, hub) = (self.watch_parts()?.share, self.registry.shared.consensus.hub());
+        let session = ProxySession::open(hub, client, Box::new(self.registry.clone()));
         let session = session.ok_or_else(|| self.too_many(format!("{} watch streams", hub.sessions_max())))?;
-        self.shared.propagation.local().client_bound().add_xds(bound);
+        self.registry.shared.propagation.local().client_bound().add_xds(bound);
         Ok((session, share))
     }
 
     /// Lists the xDS streams of this member in the order of their opening. Also returns the number of the last one, if
     /// more follow.
     pub async fn list_proxies(
-        &self,
+        self,
         page: &PageRequest<u64>,
         time_left: Duration,
     ) -> Result<WithHeader<(Vec<ProxyStatus>, Option<u64>)>, Error> {
         let permission = Permission::Cluster(ClusterAction::Read);
-        self.read(permission, Consistency::Stale, time_left, |_, _| {
-            ProxyStatus::list(self.shared.consensus.hub(), page)
-        })
-        .await
+        self.registry
+            .read(permission, Consistency::Stale, time_left, |_, _| {
+                ProxyStatus::list(self.registry.shared.consensus.hub(), page)
+            })
+            .await
     }
 
-    fn watch_parts(&self) -> Result<Parts, Error> {
+    fn watch_parts(self) -> Result<Parts, Error> {
         let Shared {
             consensus,
             reader,
@@ -74,20 +88,20 @@ impl CallerRegistry {
             loads,
             watch_streams,
             ..
-        } = &*self.shared;
-        let share = watch_streams.acquire(self.caller_key(), 1);
+        } = &*self.registry.shared;
+        let share = watch_streams.acquire(self.registry.caller_key(), 1);
         Ok(Parts {
             consensus: consensus.clone(),
             reader: reader.clone(),
             clock: Arc::clone(clock),
             loads: Arc::clone(loads),
-            caller: self.clone(),
+            caller: self.registry.clone(),
             share: share.map_err(|reached| self.too_many(reached.to_string()))?,
         })
     }
 
-    fn too_many(&self, what: String) -> Error {
-        let retry_after = self.shared.limits.overload_retry_after;
+    fn too_many(self, what: String) -> Error {
+        let retry_after = self.registry.shared.limits.overload_retry_after;
         Error::Overloaded { what, retry_after }
     }
 }

@@ -1,6 +1,6 @@
 //! `EndLeases`: one step of ending the sessions or the leases of a token.
 
-use quorate_model::{LeaseId, TokenId, limits::EVENTS_PER_ENTRY_MAX};
+use quorate_model::{LeaseId, limits::EVENTS_PER_ENTRY_MAX};
 
 use super::{LeaseEnd, end_strict_lease, guard_rules};
 use crate::{EndLeases, Event, LeasesEnded, Outcome, State};
@@ -10,8 +10,6 @@ const EXAMINED_MAX: usize = 16 * EVENTS_PER_ENTRY_MAX;
 
 /// Removing so many retained outcomes counts as one event. A step then removes no more than one lease can have.
 const OUTCOMES_PER_EVENT: usize = 32;
-
-
 
 /// Each lease ends as by its revocation, so that its keys get the delay of a break.
 pub(super) fn apply(state: &mut State, request: &EndLeases) -> (Outcome, Vec<Event>) {

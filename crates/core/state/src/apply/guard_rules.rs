@@ -9,8 +9,8 @@ use quorate_model::{
 
 use crate::{
     Counted, Event, Guard, Rejection, State,
-    guards::{Fault, FaultKind, GuardState, UsableInstances, scopes_of},
     created::Created,
+    guards::{Fault, FaultKind, GuardState, UsableInstances, scopes_of},
 };
 
 /// Raises the guard of a scope in which a lease has just lapsed, if the lapses exceed its limits.

@@ -1,9 +1,6 @@
 //! `RecordUse`: records the kinds of client that writes have to wait for, late commits, and backups.
 
-use quorate_model::RecordedMirror;
-
 use crate::{Event, Outcome, RecordedUse, State};
-
 
 pub(super) fn apply(state: &mut State, used: &RecordedUse) -> (Outcome, Vec<Event>) {
     match used {

@@ -1,9 +1,18 @@
 //! The bytes of commands and outcomes, in their envelopes.
 
 use bytes::Bytes;
-use quorate_model::{InvalidValue, Revision, envelope::{self, DecodeError, EncodeError, Kind}};
+use quorate_model::{
+    InvalidValue, Revision,
+    envelope::{self, DecodeError, EncodeError, Kind},
+};
 
-use super::{AuthorV1, SCHEMA, access::SenderV1, command::CommandV1, outcome::OutcomeV1, mutation::{item_len, mutation_digest}};
+use super::{
+    AuthorV1, SCHEMA,
+    access::SenderV1,
+    command::CommandV1,
+    mutation::{item_len, mutation_digest},
+    outcome::OutcomeV1,
+};
 use crate::{Authorization, Command, CommandError, FanOut, Mutation, Outcome, access::Author};
 
 /// Schema number of a command that follows the revision with which it was authorized, see [`crate::Access`].
@@ -123,7 +132,6 @@ impl Command {
         }
         Ok(self)
     }
-
 }
 
 impl Outcome {
@@ -150,7 +158,6 @@ impl Outcome {
             _ => Err(envelope.unknown_schema()),
         }
     }
-
 }
 
 impl Mutation {
@@ -164,7 +171,6 @@ impl Mutation {
     pub(crate) fn digest(&self) -> u64 {
         mutation_digest(self)
     }
-
 }
 
 impl Authorization {

@@ -28,12 +28,12 @@ use crate::{
     Cluster, LeaseRecord, QuotaLimits,
     access::Enforcement,
     check_deadlines::{CheckKey, Deadlines},
+    created::Created,
     guards::{AgingCursor, GuardState},
     keys::KeyObject,
     leases::{OutcomeKey, RetainedOutcome},
     probers::Probers,
     retained_drains::RetainedDrain,
-    created::Created,
 };
 
 /// Initial capacity of the buffer for an encoded object, in bytes. Most objects fit.

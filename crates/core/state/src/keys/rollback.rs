@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_model::{
     NamespaceName, Revision,
     keys::{
-        Comment, HistoryDepth, Key, KeyEntry, KeyName, KeyScope, Operation, PackedEntry, Stamp,
+        HistoryDepth, Key, KeyEntry, KeyName, KeyScope, Operation, PackedEntry,
         limits::{DELETIONS_MAX, KEYS_MAX},
     },
 };
@@ -51,7 +51,6 @@ pub struct RollbackPreview {
 pub(super) fn has_lock_flags(entry: &KeyEntry) -> bool {
     LOCK_FLAGS.contains(&entry.flags)
 }
-
 
 impl KeyStore {
     /// The keys whose values the deletions and rollbacks among `operations` remove; none if there are too many to keep.

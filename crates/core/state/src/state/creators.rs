@@ -3,14 +3,10 @@
 //! The formats of these objects are released, so the token is a separate object of the state.
 
 use imbl::OrdMap;
-use quorate_model::{
-    AnyOverrideTarget, GuardScope, Instance, NamespaceName, OriginName, ServiceKey, TokenId, old_rules,
-    prepared_query::QueryId,
-};
+use quorate_model::{Instance, TokenId, old_rules};
 
 use super::State;
 use crate::{Counted, Rejection, created::Created, format::ObjectV1, token_shares::TokenShares};
-
 
 /// The tokens of all such objects.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -25,7 +25,6 @@ const COUNTED_PER_EXAMINED: usize = 5;
 /// The instances on nodes that are counted, so that counting stays cheap. So many take the whole share of a team.
 const ON_NODES_MAX: usize = 16_384;
 
-
 /// The sum over the instances of a command.
 struct Count<'a> {
     state: &'a State,

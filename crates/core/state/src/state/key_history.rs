@@ -1,10 +1,12 @@
 //! The limits of the history of keys, and the writes that it can undo.
 
-use quorate_model::{NamespaceName, Revision, keys::{Comment, Operation, Stamp}};
+use quorate_model::{
+    NamespaceName, Revision,
+    keys::{Comment, Operation, Stamp},
+};
 
 use super::State;
 use crate::PastVersion;
-
 
 impl State {
     /// Drops versions and remembered deletions beyond their limits, and merges gaps.

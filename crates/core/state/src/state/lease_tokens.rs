@@ -3,7 +3,10 @@
 use quorate_model::{Incarnation, Instance, LeaseId, Owner, TokenId, old_rules};
 
 use super::State;
-use crate::{LeaseRecord, Sender, leases::{Team, TeamToken}};
+use crate::{
+    LeaseRecord, Sender,
+    leases::{Team, TeamToken},
+};
 
 /// The owners of all released agents begin with this text.
 const AGENT_OWNER_PREFIX: &str = "agent:";

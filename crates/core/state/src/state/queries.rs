@@ -4,13 +4,12 @@ use std::{ops::Bound, sync::Arc};
 
 use imbl::OrdMap;
 use quorate_model::{
-    AnyPermission, Permission, Revision, ServiceAction, old_rules,
-    prepared_query::{QueryDefinition, QueryId, QueryName, StoredQuery},
+    Revision, old_rules,
+    prepared_query::{QueryId, QueryName, StoredQuery},
 };
 
 use super::{Created, State};
 use crate::{Counted, Effect, Outcome, QueryWrite, Rejection, apply::Applied, format::ObjectV1};
-
 
 /// All prepared queries.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -3,8 +3,10 @@
 use quorate_model::TokenId;
 
 use super::State;
-use crate::{Counted, LeaseRecord, Rejection, TokenUsage, token_shares::{TokenShares, has_room}};
-
+use crate::{
+    Counted, LeaseRecord, Rejection, TokenUsage,
+    token_shares::{TokenShares, has_room},
+};
 
 impl State {
     /// Rejects further sessions of the sender. Sessions can last for ever, so a token inherits the counts of the revoked
@@ -35,7 +37,9 @@ impl State {
     /// All counts, ordered by kind and token.
     pub fn token_usage(&self) -> impl Iterator<Item = TokenUsage> {
         self.token_shares().flat_map(|(counted, shares)| {
-            shares.iter().map(move |(token, count)| TokenUsage { counted, token, count })
+            shares
+                .iter()
+                .map(move |(token, count)| TokenUsage { counted, token, count })
         })
     }
 

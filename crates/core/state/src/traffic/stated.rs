@@ -65,8 +65,6 @@ fn exact_weights(metadata: &Metadata, of_consul: Option<ConsulWeights>) -> Optio
         .or(of_consul)
 }
 
-
-
 /// The properties that follow from the registration alone. Invalid texts state nothing.
 pub(super) fn traffic(instance: &Instance, level: FeatureLevel) -> Traffic {
     let spec = instance.spec();

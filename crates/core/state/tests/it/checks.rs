@@ -3,15 +3,12 @@
 mod failed_probes;
 
 use quorate_model::{
-    Check, CheckOptions, CheckOutput, Checks, Endpoint, Endpoints, Generation, Health, HttpProbe, HttpProbeParts,
-    Include, Instance, InstancePatch, LogIndex, MemberId, Probe, ProbeHeaders, Revision, SpecParts, StatusRange, Tls,
-    Vantage, Verdict, old_rules,
+    Check, CheckOptions, CheckOutput, Checks, Endpoint, Endpoints, Generation, Health, Include, Instance,
+    InstancePatch, LogIndex, MemberId, Probe, Revision, SpecParts, Vantage, Verdict, old_rules,
 };
 use quorate_state::{CheckReport, Command, Effect, Event, Mutation, MutationOutcome, Outcome, Rejection};
 
-use crate::samples::{
-    Node, batch, deregister, key, parts, register, request_key, set_role, snapshot_round_trip, spec, spec_of, web,
-};
+use crate::samples::{Node, deregister, key, parts, register, set_role, snapshot_round_trip, spec, spec_of, web};
 
 /// The parts of an instance with these checks.
 fn checked(checks: Vec<Check>) -> SpecParts {

@@ -1,9 +1,9 @@
 //! Identity of the cluster, and ids of its members.
 
-use quorate_model::{ClusterId, Epoch, FeatureLevel, MemberId, Revision};
-use quorate_state::{Command, Outcome, Rejection, State};
+use quorate_model::{MemberId, Revision};
+use quorate_state::{Outcome, Rejection, State};
 
-use crate::samples::{CLUSTER, Node, allocate, bootstrap, claim, deregister, register, spec_of};
+use crate::samples::{Node, allocate, claim};
 
 fn allocated(id: u64) -> Outcome {
     Outcome::MemberAllocated(MemberId::try_from(id).expect("not 0"))

@@ -1,14 +1,11 @@
 //! Commands of operators: overrides and settings.
 
-use quorate_model::{
-    AnyOverrideTarget, Availability, EffectiveState, InstanceSpec, LogTime, OverrideKind, ServiceSettings, SpecParts,
-    Weight, limits,
-};
+use quorate_model::{Availability, EffectiveState, InstanceSpec, OverrideKind, SpecParts, Weight, limits};
 use quorate_state::{Command, Effect, EffectiveStates, Event, Limit, Outcome, Rejection};
 
 use crate::samples::{
-    Node, batch, clear_override, deregister, disable_target, key, minimum_patch, parts, register, set_availability,
-    set_override, set_settings, snapshot_round_trip, spec, spec_of, take_over, web, weight_target, zone_out_target,
+    Node, disable_target, key, minimum_patch, parts, register, set_override, set_settings, spec, spec_of, web,
+    weight_target, zone_out_target,
 };
 
 /// A spec with a zone.

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_model::{
-    InstanceKey, InstanceSpec, Lifetime, LogIndex, Metadata, SpecParts, Tags, Term,
+    InstanceKey, InstanceSpec, Lifetime, Metadata, SpecParts, Tags, Term,
     limits::{INSTANCE_LEN_MAX, SNAPSHOT_CHUNK_LEN_MAX},
 };
 use quorate_state::{

@@ -3,7 +3,7 @@
 use quorate_model::{Lifetime, NamespaceName, ServiceName};
 use quorate_state::{Command, Mutation, Takeover};
 
-use crate::samples::{Node, deregister, key, register, spec_of, web};
+use crate::samples::{Node, key, register, spec_of, web};
 
 fn register_at(namespace: &str, service: &str, id: &str) -> Command {
     let mut key = key(id);

@@ -7,12 +7,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use bytes::Bytes;
 use quorate_model::{
     ClusterId, FeatureLevel, Identity, JoinNonce, MemberId,
     envelope::{self, Kind},
 };
-use quorate_storage::{DataDir, DataDirError, SnapshotName, Storage, StorageEngine};
+use quorate_storage::{DataDir, DataDirError, Storage, StorageEngine};
 use rustix::thread::{CapabilitySet, CapabilitySets, set_capabilities};
 use tempfile::TempDir;
 

@@ -11,7 +11,7 @@ use openraft::{
     storage::{IOFlushed, RaftLogStorage as _},
     type_config::TypeConfigExt as _,
 };
-use quorate_storage::{ENTRY_LEN_MAX, MemoryDisk, Slot, Storage, Writer};
+use quorate_storage::{MemoryDisk, Slot, Storage, Writer};
 
 use crate::common::{
     drive, now, open_memory,

@@ -11,7 +11,6 @@ use crate::{Hub, ProxyCounts};
 const PAGE_SIZE_MAX: usize = 100;
 const SERVICES_MAX: usize = 50;
 
-
 /// An open xDS stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProxyStatus {

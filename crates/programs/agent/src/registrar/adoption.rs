@@ -89,8 +89,7 @@ impl Registrar {
         let mut keys = Vec::new();
         for &(key, service) in due {
             let is_taken = (self.refusals.get(key)).is_some_and(|it| it.reason == Some(Reason::AlreadyExists));
-            let may_have_moved =
-                self.owners.has_moved() || service.active_checks().count() < service.checks.len();
+            let may_have_moved = self.owners.has_moved() || service.active_checks().count() < service.checks.len();
             if is_taken || (may_have_moved && !self.records.get(key).is_some_and(Record::is_held)) {
                 keys.push(key.clone());
             }

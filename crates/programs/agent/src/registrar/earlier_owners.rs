@@ -6,11 +6,12 @@
 use std::collections::BTreeMap;
 use std::{fmt, fs, mem, path::PathBuf, sync::Arc, time::Duration};
 
-use quorate_model::LeaseId;
 use quorate_client::{Error, LeaseOptions, LeaseState};
+use quorate_model::LeaseId;
 use quorate_model::{InstanceKey, Lease, Owner};
 use tokio::time::Instant;
 
+use super::leases::History;
 use super::{
     Registrar, Seeds,
     adoption::is_ended_or_hidden,
@@ -74,7 +75,10 @@ impl fmt::Debug for EarlierOwner {
 
 impl Owners {
     pub(super) fn new(earlier: Vec<EarlierOwner>) -> Self {
-        Self { earlier, ..Self::default() }
+        Self {
+            earlier,
+            ..Self::default()
+        }
     }
 
     /// Adds the owner of `leases`, which `next` replaces, and the `stored` ones.
@@ -97,7 +101,7 @@ impl Owners {
         }
         self.earlier.truncate(OWNERS_MAX);
         self.observed
-            .retain(|_, it| it.lease.owner .as_ref() != next && it.read_at.is_some());
+            .retain(|_, it| it.lease.owner.as_ref() != next && it.read_at.is_some());
     }
 
     /// Whether this process has replaced its leases.
@@ -131,7 +135,8 @@ impl Registrar {
     /// Continues with the leases of another address. The current leases are never renewed again, because that would
     /// return their lapsed instances with the lost address.
     pub(crate) fn replace_leases(&mut self, (options, mut seeds): (LeaseOptions, Seeds)) {
-        self.owners.replace(&self.leases, options.owner.as_ref(), mem::take(&mut seeds.earlier));
+        self.owners
+            .replace(&self.leases, options.owner.as_ref(), mem::take(&mut seeds.earlier));
         self.leases = Arc::new(Leases::new(
             self.client.clone(),
             options,
@@ -140,7 +145,6 @@ impl Registrar {
         ));
         self.renewals = start_renewals(&self.client, &self.leases);
     }
-
 
     pub(super) fn observe(&mut self, lease: Lease) {
         if self.leases.is_of_this_machine(&lease) && self.owners.observed.len() < LEASES_MAX {
@@ -155,18 +159,21 @@ impl Registrar {
         }
     }
 
-
     /// The next call continues after an error.
     pub(super) async fn abandon_earlier_owners(&mut self) -> Result<(), Error> {
         let is_due = |it: &&ObservedLease| it.read_at.is_some_and(|at| at <= Instant::now());
-        let due: Vec<_> = self.owners.observed
+        let due: Vec<_> = self
+            .owners
+            .observed
             .values()
             .filter(is_due)
             .map(|it| it.lease.clone())
             .collect();
         for lease in due {
             match self.abandon_if_silent(&lease).await {
-                Err(error) if is_refusal(&error) || is_ended_or_hidden(&error) => _ = self.owners.observed.remove(&lease.id),
+                Err(error) if is_refusal(&error) || is_ended_or_hidden(&error) => {
+                    _ = self.owners.observed.remove(&lease.id)
+                }
                 result => result?,
             }
         }
@@ -209,7 +216,6 @@ impl Registrar {
         }
         Ok(())
     }
-
 
     /// Revokes the leases that this process has had before a move. Returns an instance that stays in responses until
     /// the lease of an earlier process lapses.

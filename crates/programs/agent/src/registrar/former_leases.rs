@@ -21,7 +21,8 @@ const SAMPLES_MAX: usize = 4 * LEASES_MAX;
 impl Registrar {
     /// Whether this agent has started or moved, or the cluster was restored, since the last search for these leases.
     pub(super) fn may_have_former_leases(&self) -> bool {
-        self.role == Role::Agent && (self.owners.cleared_in.is_none() || self.owners.cleared_in != self.leases.history())
+        self.role == Role::Agent
+            && (self.owners.cleared_in.is_none() || self.owners.cleared_in != self.leases.history())
     }
 
     /// A guard would keep their deleted services.

@@ -1,13 +1,15 @@
 //! The writes that the cluster has refused, and when they are repeated.
 
-use std::{collections::{BTreeMap, BTreeSet}, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use quorate_client::{Error, Reason};
 use quorate_model::InstanceKey;
 use tokio::time::Instant;
 
 use super::PASS_INTERVAL;
-
 
 /// The longest time until a refused write is repeated. It doubles from [`PASS_INTERVAL`] on.
 const REFUSAL_DELAY_MAX: Duration = Duration::from_secs(16);
@@ -60,7 +62,10 @@ impl Refusals {
     pub(super) fn record(&mut self, key: &InstanceKey, reason: Option<Reason>, message: &str, ttl: Duration) -> bool {
         // These refusals contain a usage, which changes between attempts.
         let is_same_limit = |earlier: &Refusal| is_limit(reason) && earlier.reason == reason;
-        let earlier = self.0.get(key).filter(|earlier| earlier.message == message || is_same_limit(earlier));
+        let earlier = self
+            .0
+            .get(key)
+            .filter(|earlier| earlier.message == message || is_same_limit(earlier));
         let is_new = earlier.is_none();
         // An id has to be taken over between a missed renewal and the lapse.
         let delay_max = (ttl / 6).clamp(PASS_INTERVAL, REFUSAL_DELAY_MAX);

@@ -74,7 +74,7 @@ async fn wait(
     };
     // A waiting query retains no state.
     drop(first);
-    let waiter = call.registry().waiter(awaited, options.after);
+    let waiter = call.registry().keys().waiter(awaited, options.after);
     let mut is_over = false;
     loop {
         // The first read has passed the barrier, and this state is newer.
@@ -122,7 +122,8 @@ async fn read(call: &Call, target: &Target, mode: ReadMode) -> Result<Current, R
         Target::Keys(scope) => Some(scope),
         Target::Session(_) | Target::Sessions => None,
     };
-    let reading = (call.registry()).readable_keys(scope, mode.into(), call.admitted.next_step());
+    let key_requests = call.registry().keys();
+    let reading = key_requests.readable_keys(scope, mode.into(), call.admitted.next_step());
     let WithHeader { header, value: keys } = reading.await?;
     let changed = match target {
         Target::Keys(scope) => {

@@ -15,7 +15,7 @@ use super::{
     short_response,
 };
 use crate::{
-    call::{Call, Needs},
+    call::Call,
     json, lookup,
     mapping::{
         checks::{self, AGENT_HEALTH},
@@ -85,7 +85,12 @@ pub(crate) async fn create(call: Arc<Call>) -> Result<Response, Refusal> {
         };
         session.check_size()?;
         let (nonce, time) = (call.new_incarnation(), call.admitted.next_step());
-        let index = match (call.registry().create_session(nonce, session, request.lock_delay, time)).await {
+        let index = match (call
+            .registry()
+            .keys()
+            .create_session(nonce, session, request.lock_delay, time))
+        .await
+        {
             Ok(id) => return short_response(&call, &json!({ "ID": id.to_string() })),
             Err(Error::Rejected(Rejection::ConditionFailed { index })) => index,
             Err(error) => return Err(error.into()),
@@ -181,13 +186,20 @@ fn find_check(call: &Call, view: &View, node: &str, id: &str) -> Option<Requirem
 
 pub(crate) async fn destroy(call: Arc<Call>) -> Result<Response, Refusal> {
     let id = id_in_path(&call)?;
-    call.registry().destroy_session(id, call.admitted.next_step()).await?;
+    call.registry()
+        .keys()
+        .destroy_session(id, call.admitted.next_step())
+        .await?;
     short_response(&call, &true)
 }
 
 pub(crate) async fn renew(call: Arc<Call>) -> Result<Response, Refusal> {
     let id = id_in_path(&call)?;
-    let record = call.registry().renew_session(id, call.admitted.next_step()).await?;
+    let record = call
+        .registry()
+        .keys()
+        .renew_session(id, call.admitted.next_step())
+        .await?;
     let record = record.ok_or_else(|| Refusal::not_found(format!("Session id '{}' not found", call.argument)))?;
     short_response(&call, &SessionJson::of(&record).as_slice())
 }

@@ -66,14 +66,19 @@ pub(crate) async fn apply(call: Arc<Call>) -> Result<Response, Refusal> {
     call.check_scope()?;
     let verbs: Vec<Verb> = transaction.operations.iter().map(|it| it.verb.clone()).collect();
     if transaction.writes && transaction.invalid.is_empty() {
-        let outcome = (call.registry().write_verbs(verbs, true, call.admitted.next_step())).await?;
+        let outcome = (call
+            .registry()
+            .keys()
+            .write_verbs(verbs, true, call.admitted.next_step()))
+        .await?;
         return respond_when_ready(call, transaction, outcome, None).await;
     }
     // With writes, it has failed already. The client still learns which other operations would fail.
     let mode = (!transaction.writes).then(|| call.parameters.read_options());
     let mode = mode.transpose()?.map_or(ReadMode::Consistent, |options| options.mode);
     let has_tree = verbs.iter().any(|verb| !matches!(verb, Verb::Key(..)));
-    let reading = (call.registry()).evaluate_verbs(verbs, mode.into(), call.admitted.next_step());
+    let keys = call.registry().keys();
+    let reading = keys.evaluate_verbs(verbs, mode.into(), call.admitted.next_step());
     let WithHeader {
         header,
         value: evaluation,

@@ -62,7 +62,8 @@ async fn release(call: &Call, name: KeyName, content: Content, holder: ConsulSes
 
 /// Returns the last entry of a transaction, unless a verb has failed.
 async fn transact(call: &Call, verbs: Vec<Verb>) -> Result<Option<ConsulEntry>, Refusal> {
-    let outcome = call.registry().write_verbs(verbs, true, call.admitted.next_step());
+    let key_requests = call.registry().keys();
+    let outcome = key_requests.write_verbs(verbs, true, call.admitted.next_step());
     let VerbOutcome::Done(mut entries) = outcome.await? else {
         return Ok(None);
     };
@@ -84,9 +85,8 @@ pub(crate) async fn delete(call: Arc<Call>) -> Result<Response, Refusal> {
 
 async fn write(call: &Call, verb: Verb) -> Result<Response, Refusal> {
     call.check_scope()?;
-    let outcome = call
-        .registry()
-        .write_verbs(vec![verb], false, call.admitted.next_step());
+    let keys = call.registry().keys();
+    let outcome = keys.write_verbs(vec![verb], false, call.admitted.next_step());
     let VerbOutcome::Failed(failures) = outcome.await? else {
         return short_response(call, &true);
     };

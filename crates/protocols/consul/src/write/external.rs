@@ -18,7 +18,7 @@ use super::{
     services,
 };
 use crate::{
-    call::{Call, Needs},
+    call::Call,
     lookup,
     read::catalog::may_read_node,
     refusal::Refusal,

@@ -14,7 +14,7 @@ use super::{
     plan::{Plan, execute},
 };
 use crate::{
-    call::{Call, Needs},
+    call::Call,
     lookup,
     mapping::checks::{NODE_MAINTENANCE, SERVICE_MAINTENANCE},
     refusal::Refusal,

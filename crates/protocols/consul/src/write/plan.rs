@@ -199,14 +199,22 @@ impl<'a> Plan<'a> {
         drop(view);
         let has_mutations = batch.mutations().next().is_some();
         if has_mutations {
-            let written = call.registry().write_atomic(batch, call.admitted.next_step()).await?;
+            let written = call
+                .registry()
+                .writes()
+                .write_atomic(batch, call.admitted.next_step())
+                .await?;
             call.admitted.wait_applied(written.header.revision).await;
         }
         if renewals.is_empty() {
             return Ok(!is_partial);
         }
         let leases = renewals.into_iter().map(|lease| (lease, None)).collect();
-        let renewed = call.registry().renew_leases(leases, call.admitted.next_step()).await?;
+        let renewed = call
+            .registry()
+            .leases()
+            .renew_leases(leases, call.admitted.next_step())
+            .await?;
         // Without a batch, only the renewals show that the registration is still the one that was read.
         if !has_mutations && renewed.value.iter().any(|renewed| renewed.renewal == Renewal::Unknown) {
             return Err(Refusal::outdated());

@@ -14,13 +14,13 @@ pub(super) fn services_of(catalog: &ReadableCatalog, permission: &Permission) ->
 
 pub(super) fn count_lookups(registry: &CallerRegistry, services: &[ServiceKey], ttl: u32) {
     for service in services {
-        registry.count_lookup(service, None);
+        registry.lookups().count_lookup(service, None);
     }
     record_cached(registry, services, ttl);
 }
 
 pub(super) fn record_cached(registry: &CallerRegistry, services: &[ServiceKey], ttl: u32) {
     for service in services {
-        registry.record_cached(service, Cache::dns(ttl));
+        registry.propagation().record_cached(service, Cache::dns(ttl));
     }
 }

@@ -161,7 +161,6 @@ mod tests {
         assert_eq!(closed, [2, 3, 4]);
     }
 
-
     #[test]
     fn largest_address_loses_its_least_recently_used_idle_connection() {
         let connections = Connections::new(4);

@@ -22,7 +22,7 @@ impl access_server::Access for AccessService {
         request: Request<pb::CheckAccessRequest>,
     ) -> Result<Response<pb::CheckAccessResponse>, Status> {
         let (registry, _, time_left) = accept(request);
-        let WithHeader { header, value } = registry.check_access(time_left).await.map_err(status)?;
+        let WithHeader { header, value } = registry.access().check_access(time_left).await.map_err(status)?;
         let AccessStatus {
             is_enforced,
             token,
@@ -50,7 +50,7 @@ impl access_server::Access for AccessService {
         request: Request<pb::ListRefusedCallersRequest>,
     ) -> Result<Response<pb::ListRefusedCallersResponse>, Status> {
         let (registry, _, time_left) = accept(request);
-        let WithHeader { header, value } = registry.refused_callers(time_left).await.map_err(status)?;
+        let WithHeader { header, value } = registry.access().refused_callers(time_left).await.map_err(status)?;
         let RefusedCallerList { callers, is_incomplete } = value;
         Ok(Response::new(pb::ListRefusedCallersResponse {
             header: Some(response::header(header)),
@@ -70,7 +70,9 @@ impl access_server::Access for AccessService {
             } => (true, peer_network_is_private),
             SetEnforcement::Open => (false, false),
         };
-        let call = registry.set_enforcement(enforced, peer_network_is_private, time_left);
+        let call = registry
+            .access()
+            .set_enforcement(enforced, peer_network_is_private, time_left);
         let result = call.await.map_err(status)?;
         Ok(Response::new(pb::SetEnforcementResponse {
             header: Some(response::header(result.header)),
@@ -82,6 +84,7 @@ impl access_server::Access for AccessService {
         let (registry, message, time_left) = accept(request);
         let SetRole { role, condition, force } = message.try_into()?;
         let result = registry
+            .access()
             .set_role(role, condition, force, time_left)
             .await
             .map_err(status)?;
@@ -96,7 +99,7 @@ impl access_server::Access for AccessService {
         request: Request<pb::ListRolesRequest>,
     ) -> Result<Response<pb::ListRolesResponse>, Status> {
         let (registry, _, time_left) = accept(request);
-        let result = registry.list_roles(time_left).await.map_err(status)?;
+        let result = registry.access().list_roles(time_left).await.map_err(status)?;
         Ok(Response::new(pb::ListRolesResponse {
             header: Some(response::header(result.header)),
             roles: result.value.iter().map(pb::AccessRole::from).collect(),
@@ -109,7 +112,7 @@ impl access_server::Access for AccessService {
     ) -> Result<Response<pb::DeleteRoleResponse>, Status> {
         let (registry, message, time_left) = accept(request);
         let DeleteRole { name } = message.try_into()?;
-        let result = registry.delete_role(name, time_left).await.map_err(status)?;
+        let result = registry.access().delete_role(name, time_left).await.map_err(status)?;
         Ok(Response::new(pb::DeleteRoleResponse {
             header: Some(response::header(result.header)),
             existed: result.value,
@@ -123,7 +126,10 @@ impl access_server::Access for AccessService {
         let (registry, message, time_left) = accept(request);
         let request = CreateToken::try_from(message)?;
         let (roles, text) = (request.roles().clone(), request.text().cloned());
-        let call = registry.create_token(text, roles, request.description, request.expires_after_ms, time_left);
+        let call =
+            registry
+                .access()
+                .create_token(text, roles, request.description, request.expires_after_ms, time_left);
         let WithHeader { header, value } = call.await.map_err(status)?;
         let (token, text, effect) = value;
         Ok(Response::new(pb::CreateTokenResponse {
@@ -146,7 +152,9 @@ impl access_server::Access for AccessService {
             expires_at_ms,
             replace,
         } = message.try_into()?;
-        let call = registry.import_token(&secret, roles, description, expires_at_ms, replace, time_left);
+        let call = registry
+            .access()
+            .import_token(&secret, roles, description, expires_at_ms, replace, time_left);
         let WithHeader { header, value } = call.await.map_err(status)?;
         let (token, effect) = value;
         Ok(Response::new(pb::ImportTokenResponse {
@@ -162,7 +170,7 @@ impl access_server::Access for AccessService {
     ) -> Result<Response<pb::ListTokensResponse>, Status> {
         let (registry, message, time_left) = accept(request);
         let ListTokens { page } = message.try_into()?;
-        let WithHeader { header, value } = registry.list_tokens(&page, time_left).await.map_err(status)?;
+        let WithHeader { header, value } = registry.access().list_tokens(&page, time_left).await.map_err(status)?;
         let (tokens, next) = value;
         let now_ms = registry.clock().wall_ms();
         let tokens = tokens.iter().map(|listed| pb::Token {
@@ -183,7 +191,7 @@ impl access_server::Access for AccessService {
     ) -> Result<Response<pb::RevokeTokenResponse>, Status> {
         let (registry, message, time_left) = accept(request);
         let RevokeToken { id, force } = message.try_into()?;
-        let call = registry.revoke_token_and_count_sessions(id, force, time_left);
+        let call = registry.access().revoke_token_and_count_sessions(id, force, time_left);
         let result = call.await.map_err(status)?;
         let (existed, sessions) = result.value;
         Ok(Response::new(pb::RevokeTokenResponse {
@@ -199,7 +207,11 @@ impl access_server::Access for AccessService {
     ) -> Result<Response<pb::EndSessionsResponse>, Status> {
         let (registry, message, time_left) = accept(request);
         let EndSessions { id, all_leases } = message.try_into()?;
-        let result = registry.end_sessions(id, all_leases, time_left).await.map_err(status)?;
+        let result = registry
+            .access()
+            .end_sessions(id, all_leases, time_left)
+            .await
+            .map_err(status)?;
         Ok(Response::new(pb::EndSessionsResponse {
             header: Some(response::header(result.header)),
             ended: result.value,

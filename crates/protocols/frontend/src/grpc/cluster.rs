@@ -30,7 +30,7 @@ impl ClusterService {
         parse: impl FnOnce(M) -> Result<MemberRequest, InvalidField>,
     ) -> Result<(WithHeader<MemberOutcome>, Vec<String>), Status> {
         let (registry, message, time_left) = accept(request);
-        let changed = registry.change_members(parse(message)?, time_left).await;
+        let changed = registry.members().change_members(parse(message)?, time_left).await;
         changed.map_err(error::status)
     }
 }
@@ -47,7 +47,11 @@ impl cluster_server::Cluster for ClusterService {
         request: Request<pb::ListMembersRequest>,
     ) -> Result<Response<pb::ListMembersResponse>, Status> {
         let (registry, _, time_left) = accept(request);
-        let result = registry.list_members(time_left).await.map_err(error::status)?;
+        let result = registry
+            .members()
+            .list_members(time_left)
+            .await
+            .map_err(error::status)?;
         Ok(Response::new(members::list_response(result)))
     }
 
@@ -142,7 +146,7 @@ impl cluster_server::Cluster for ClusterService {
 
     async fn self_test(&self, request: Request<pb::SelfTestRequest>) -> Result<Response<pb::SelfTestResponse>, Status> {
         let (registry, _, time_left) = accept(request);
-        let WithHeader { header, value } = registry.self_test(time_left).await.map_err(error::status)?;
+        let WithHeader { header, value } = registry.members().self_test(time_left).await.map_err(error::status)?;
         let links = value.link_problems.into_iter().map(|(id, problem)| pb::TestedLink {
             member_id: id.get(),
             problem,
@@ -159,7 +163,11 @@ impl cluster_server::Cluster for ClusterService {
         request: Request<pb::GetUpgradeRequest>,
     ) -> Result<Response<pb::GetUpgradeResponse>, Status> {
         let (registry, _, time_left) = accept(request);
-        let result = registry.upgrade_status(time_left).await.map_err(error::status)?;
+        let result = registry
+            .members()
+            .upgrade_status(time_left)
+            .await
+            .map_err(error::status)?;
         Ok(Response::new(members::upgrade_response(result)))
     }
 
@@ -168,13 +176,22 @@ impl cluster_server::Cluster for ClusterService {
         request: Request<pb::FinishUpgradeRequest>,
     ) -> Result<Response<pb::FinishUpgradeResponse>, Status> {
         let (registry, _, time_left) = accept(request);
-        let WithHeader { header, value } = registry.finish_upgrade(time_left).await.map_err(error::status)?;
+        let WithHeader { header, value } = registry
+            .members()
+            .finish_upgrade(time_left)
+            .await
+            .map_err(error::status)?;
         let (level, changed) = value;
         Ok(Response::new(pb::FinishUpgradeResponse {
             header: Some(response::header(header)),
             feature_level: level.get().into(),
             changed,
-            backup_token_ids: registry.backup_tokens().iter().map(ToString::to_string).collect(),
+            backup_token_ids: registry
+                .members()
+                .backup_tokens()
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
         }))
     }
 
@@ -183,7 +200,11 @@ impl cluster_server::Cluster for ClusterService {
         request: Request<pb::RecordBackupRequest>,
     ) -> Result<Response<pb::RecordBackupResponse>, Status> {
         let (registry, pb::RecordBackupRequest {}, time_left) = accept(request);
-        let header = registry.record_backup(time_left).await.map_err(error::status)?;
+        let header = registry
+            .members()
+            .record_backup(time_left)
+            .await
+            .map_err(error::status)?;
         let header = Some(response::header(header));
         Ok(Response::new(pb::RecordBackupResponse { header }))
     }
@@ -195,7 +216,11 @@ impl cluster_server::Cluster for ClusterService {
         request: Request<pb::SaveSnapshotRequest>,
     ) -> Result<Response<Self::SaveSnapshotStream>, Status> {
         let (registry, pb::SaveSnapshotRequest {}, time_left) = accept(request);
-        let saved = registry.save_snapshot(time_left).await.map_err(error::status)?;
+        let saved = registry
+            .members()
+            .save_snapshot(time_left)
+            .await
+            .map_err(error::status)?;
         Ok(Response::new(snapshot::messages(saved)))
     }
 }

@@ -39,7 +39,8 @@ impl governance_server::Governance for GovernanceService {
             service,
             page,
         } = message.try_into()?;
-        let call = registry.list_callers(
+        let lookups = registry.lookups();
+        let call = lookups.list_callers(
             CallerQuery {
                 namespace,
                 service,
@@ -100,7 +101,7 @@ impl governance_server::Governance for GovernanceService {
     ) -> Result<Response<pb::ListServiceMetricsResponse>, Status> {
         let (registry, message, time_left) = accept(request);
         let ListServiceMetrics { scope, page } = message.try_into()?;
-        let call = registry.service_metrics(scope.as_ref(), &page, time_left);
+        let call = registry.reads().service_metrics(scope.as_ref(), &page, time_left);
         let WithHeader { header, value } = call.await.map_err(status)?;
         Ok(Response::new(pb::ListServiceMetricsResponse {
             header: Some(response::header(header)),

@@ -35,7 +35,9 @@ impl keys_server::Keys for KeysService {
     async fn get_key(&self, request: Request<pb::GetKeyRequest>) -> Result<Response<pb::GetKeyResponse>, Status> {
         let (registry, message, time_left) = accept(request);
         let get = GetKey::try_from(message)?;
-        let result = registry.get_key(&get.key, get.selection, get.consistency, time_left);
+        let result = registry
+            .keys()
+            .get_key(&get.key, get.selection, get.consistency, time_left);
         let WithHeader { header, value } = result.await.map_err(status)?;
         Ok(Response::new(pb::GetKeyResponse {
             header: Some(response::header(header)),
@@ -47,7 +49,9 @@ impl keys_server::Keys for KeysService {
         let (registry, message, time_left) = accept(request);
         let list = ListKeys::try_from(message)?;
         let selected = (list.selection, list.with_values);
-        let result = registry.list_keys(&list.scope, selected, &list.page, list.consistency, time_left);
+        let result = registry
+            .keys()
+            .list_keys(&list.scope, selected, &list.page, list.consistency, time_left);
         let WithHeader { header, value } = result.await.map_err(status)?;
         let entries = value.entries.iter().map(|entry| listed(entry, list.with_values));
         Ok(Response::new(pb::ListKeysResponse {
@@ -79,7 +83,7 @@ impl keys_server::Keys for KeysService {
     ) -> Result<Response<pb::PreviewImportResponse>, Status> {
         let (registry, message, time_left) = accept(request);
         let PreviewImport { transaction, earlier } = message.try_into()?;
-        let result = registry.preview_import(&transaction, earlier, time_left).await;
+        let result = registry.keys().preview_import(&transaction, earlier, time_left).await;
         let WithHeader { header, value } = result.map_err(status)?;
         let growth = value.into_iter().map(|(quota, growth)| pb::KeyGrowth {
             quota: quota.map_or_default(|pattern| pattern.to_string()),
@@ -103,7 +107,11 @@ impl keys_server::Keys for KeysService {
     ) -> Result<Response<pb::PreviewRollbackResponse>, Status> {
         let (call, message) = accept_call(request);
         let PreviewRollback { scope, to } = message.try_into()?;
-        let preview = call.registry().preview_rollback(scope, to, call.time_left()).await;
+        let preview = call
+            .registry()
+            .keys()
+            .preview_rollback(scope, to, call.time_left())
+            .await;
         let (preview, worker) = (preview.map_err(status)?, call.worker().await?);
         let WithHeader { header, value } = worker.run(preview).await?.map_err(status)?;
         Ok(Response::new(pb::PreviewRollbackResponse {
@@ -129,7 +137,7 @@ impl keys_server::Keys for KeysService {
     ) -> Result<Response<pb::ListVersionsResponse>, Status> {
         let (registry, message, time_left) = accept(request);
         let ListVersions { key, consistency, page } = message.try_into()?;
-        let result = registry.list_versions(&key, &page, consistency, time_left).await;
+        let result = registry.keys().list_versions(&key, &page, consistency, time_left).await;
         let WithHeader { header, value } = result.map_err(status)?;
         let (versions, next) = value;
         Ok(Response::new(pb::ListVersionsResponse {
@@ -144,7 +152,7 @@ impl keys_server::Keys for KeysService {
         request: Request<pb::GetKeyStoreRequest>,
     ) -> Result<Response<pb::GetKeyStoreResponse>, Status> {
         let (registry, _, time_left) = accept(request);
-        let WithHeader { header, value } = registry.key_store(time_left).await.map_err(status)?;
+        let WithHeader { header, value } = registry.keys().key_store(time_left).await.map_err(status)?;
         let KeyStoreStatus { counts, depths } = value;
         let depths = depths
             .into_iter()
@@ -168,7 +176,7 @@ impl keys_server::Keys for KeysService {
     async fn set_key_store_size(&self, request: Request<pb::SetKeyStoreSizeRequest>) -> Written {
         let (registry, message, time_left) = accept(request);
         let size = StoreSize::try_from(message.max_bytes).field("max_bytes")?;
-        let result = registry.set_store_size(size, time_left).await;
+        let result = registry.keys().set_store_size(size, time_left).await;
         Ok(written(result.map_err(status)?, None))
     }
 
@@ -191,7 +199,11 @@ pub(super) async fn write<M: TryInto<WriteKeys, Error = InvalidField>>(request: 
 
 async fn execute(call: &Call, write: WriteKeys) -> Written {
     if write.undoable {
-        let check = call.registry().require_undo(&write.transaction, call.time_left()).await;
+        let check = call
+            .registry()
+            .keys()
+            .require_undo(&write.transaction, call.time_left())
+            .await;
         let check = check.map_err(status)?;
         call.worker().await?.run(check).await?.map_err(status)?;
     }
@@ -201,10 +213,14 @@ async fn execute(call: &Call, write: WriteKeys) -> Written {
     let registry = call.registry();
     let result = if write.in_steps {
         registry
+            .keys()
             .write_prefix(write.transaction, write.key, &|| call.next_step())
             .await
     } else {
-        let result = registry.write_keys(write.transaction, write.key, time_left).await;
+        let result = registry
+            .keys()
+            .write_keys(write.transaction, write.key, time_left)
+            .await;
         result.map(|result| (result, None))
     };
     let (result, before) = result.map_err(status)?;

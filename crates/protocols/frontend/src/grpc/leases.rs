@@ -54,10 +54,15 @@ impl leases_server::Leases for LeasesService {
             remove_after,
         } = message.try_into()?;
         if let Some(hash) = secret_hash {
-            let call = registry.grant_lease_with_secret((owner, incarnation), (ttl, remove_after), hash, time_left);
+            let call =
+                registry
+                    .leases()
+                    .grant_lease_with_secret((owner, incarnation), (ttl, remove_after), hash, time_left);
             return Ok(granted(Box::pin(call).await.map_err(status)?));
         }
-        let call = registry.grant_lease(owner, incarnation, ttl, remove_after, time_left);
+        let call = registry
+            .leases()
+            .grant_lease(owner, incarnation, ttl, remove_after, time_left);
         Ok(granted(call.await.map_err(status)?))
     }
 
@@ -68,7 +73,9 @@ impl leases_server::Leases for LeasesService {
         let (registry, message, time_left) = accept(request);
         let grant = GrantLease::try_from(message)?;
         let holder = (grant.owner, grant.incarnation);
-        let call = registry.grant_unguarded_lease(holder, grant.ttl, grant.remove_after, time_left);
+        let call = registry
+            .leases()
+            .grant_unguarded_lease(holder, grant.ttl, grant.remove_after, time_left);
         Ok(granted(call.await.map_err(status)?))
     }
 
@@ -90,7 +97,7 @@ impl leases_server::Leases for LeasesService {
     async fn renew(&self, request: Request<pb::RenewRequest>) -> Result<Response<pb::RenewResponse>, Status> {
         let (registry, message, time_left) = accept(request);
         let Renew { leases } = message.try_into()?;
-        let call = registry.renew_leases(leases.into_vec(), time_left);
+        let call = registry.leases().renew_leases(leases.into_vec(), time_left);
         let result = call.await.map_err(status)?;
         Ok(Response::new(pb::RenewResponse {
             header: Some(response::header(result.header)),
@@ -109,7 +116,9 @@ impl leases_server::Leases for LeasesService {
             consistency,
             page,
         } = message.try_into()?;
-        let call = registry.list_leases(lapsed_only, token, &page, consistency, time_left);
+        let call = registry
+            .leases()
+            .list_leases(lapsed_only, token, &page, consistency, time_left);
         let result = call.await.map_err(status)?;
         Ok(Response::new(pb::ListLeasesResponse {
             header: Some(response::header(result.header)),
@@ -124,7 +133,7 @@ impl leases_server::Leases for LeasesService {
     ) -> Result<Response<pb::RevokeLeaseResponse>, Status> {
         let (registry, message, time_left) = accept(request);
         let RevokeLease { id } = message.try_into()?;
-        let result = registry.revoke_lease(id, time_left).await.map_err(status)?;
+        let result = registry.leases().revoke_lease(id, time_left).await.map_err(status)?;
         Ok(Response::new(pb::RevokeLeaseResponse {
             header: Some(response::header(result.header)),
             existed: result.value,
@@ -140,7 +149,9 @@ impl leases_server::Leases for LeasesService {
         let named = (message.lease_id != 0).then_some(LeaseId::new(message.lease_id));
         let secret = LeaseSecret::try_from(message)?;
         let hashes = (secret.incarnation(), secret.stored_hash());
-        let call = registry.report_denial(secret.owner(), hashes, named, stops, time_left);
+        let call = registry
+            .leases()
+            .report_denial(secret.owner(), hashes, named, stops, time_left);
         let result = call.await.map_err(status)?;
         Ok(Response::new(pb::ReportDenialResponse {
             header: Some(response::header(result.header)),
@@ -151,7 +162,11 @@ impl leases_server::Leases for LeasesService {
     async fn get_lease(&self, request: Request<pb::GetLeaseRequest>) -> Result<Response<pb::GetLeaseResponse>, Status> {
         let (registry, message, time_left) = accept(request);
         let GetLease { id, consistency } = message.try_into()?;
-        let result = registry.get_lease(id, consistency, time_left).await.map_err(status)?;
+        let result = registry
+            .leases()
+            .get_lease(id, consistency, time_left)
+            .await
+            .map_err(status)?;
         Ok(Response::new(pb::GetLeaseResponse {
             header: Some(response::header(result.header)),
             lease: Some(lease(&result.value)),

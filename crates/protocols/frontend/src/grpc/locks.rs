@@ -30,7 +30,9 @@ impl locks_server::Locks for LocksService {
     ) -> Result<Response<pb::GrantLeaseResponse>, Status> {
         let (registry, message, time_left) = accept(request);
         let grant = GrantStrictLease::try_from(message)?;
-        let result = registry.grant_strict_lease(grant.holder, grant.ttl, grant.lock_delay, time_left);
+        let result = registry
+            .keys()
+            .grant_strict_lease(grant.holder, grant.ttl, grant.lock_delay, time_left);
         Ok(granted(result.await.map_err(status)?))
     }
 
@@ -39,13 +41,15 @@ impl locks_server::Locks for LocksService {
         let acquire = AcquireLock::try_from(message)?;
         let (registry, until) = (call.registry(), Instant::now() + acquire.wait);
         loop {
-            let attempt = registry.write_keys(acquire.transaction.clone(), None, call.next_step());
+            let attempt = registry
+                .keys()
+                .write_keys(acquire.transaction.clone(), None, call.next_step());
             let refusal = match attempt.await {
                 Ok(acquired) => return Ok(written(acquired, None)),
                 Err(refusal) => refusal,
             };
             let left = until.saturating_duration_since(Instant::now());
-            let free = registry.lock_may_be_free(&acquire.key, acquire.lease, &refusal);
+            let free = registry.keys().lock_may_be_free(&acquire.key, acquire.lease, &refusal);
             let Some(free) = free.filter(|_| !left.is_zero()) else {
                 return Err(status(refusal));
             };

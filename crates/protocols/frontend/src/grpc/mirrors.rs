@@ -30,7 +30,10 @@ impl mirrors_server::Mirrors for MirrorsService {
     ) -> Result<Response<pb::WriteCopiesResponse>, Status> {
         let (registry, message, time_left) = accept(request);
         let write = WriteCopies::try_from(message)?;
-        let call = registry.write_copies(write.origin, write.namespace, write.changes, write.process, time_left);
+        let call =
+            registry
+                .mirrors()
+                .write_copies(write.origin, write.namespace, write.changes, write.process, time_left);
         let WithHeader { header, value } = call.await.map_err(status)?;
         let refused = value.into_iter().map(|(change, error)| pb::RefusedCopy {
             service: change.service.into(),
@@ -53,7 +56,9 @@ impl mirrors_server::Mirrors for MirrorsService {
             namespace,
             after,
         } = message.try_into()?;
-        let call = registry.list_copies(&origin, &namespace, after.as_ref(), time_left);
+        let call = registry
+            .mirrors()
+            .list_copies(&origin, &namespace, after.as_ref(), time_left);
         let WithHeader { header, value } = call.await.map_err(status)?;
         let (value, total) = value;
         let (copies, cut) = response::page(&value.instances, self.limits.page_len_max);
@@ -73,7 +78,7 @@ impl mirrors_server::Mirrors for MirrorsService {
     ) -> Result<Response<pb::RenewCopiesResponse>, Status> {
         let (registry, message, time_left) = accept(request);
         let RenewCopies { origin, namespace } = message.try_into()?;
-        let result = registry.renew_copies(&origin, &namespace, time_left).await;
+        let result = registry.mirrors().renew_copies(&origin, &namespace, time_left).await;
         let header = Some(response::header(result.map_err(status)?));
         Ok(Response::new(pb::RenewCopiesResponse { header }))
     }
@@ -84,7 +89,9 @@ impl mirrors_server::Mirrors for MirrorsService {
     ) -> Result<Response<pb::ClaimOriginResponse>, Status> {
         let (registry, message, time_left) = accept(request);
         let parsed = ClaimOrigin::try_from(message)?;
-        let call = registry.claim_origin(parsed.origin, parsed.namespace, parsed.claim, time_left);
+        let call = registry
+            .mirrors()
+            .claim_origin(parsed.origin, parsed.namespace, parsed.claim, time_left);
         let WithHeader { header, value } = call.await.map_err(status)?;
         let role = match value.role {
             ClaimRole::Vacant => pb::ClaimRole::Vacant,
@@ -110,7 +117,10 @@ impl mirrors_server::Mirrors for MirrorsService {
         let time_left = call.time_left();
         let wait = PropagationWait::new(&call, Some(copies.propagate));
         let scope = WrittenScope::Copies(copies.service.clone());
-        let found = (call.registry()).find_written_copies(copies.origin, copies.service, copies.written, time_left);
+        let found =
+            (call.registry())
+                .mirrors()
+                .find_written_copies(copies.origin, copies.service, copies.written, time_left);
         let header = found.await.map_err(status)?;
         Ok(Response::new(pb::AwaitCopiesResponse {
             propagation: wait.finish(scope, &header).await,
@@ -123,7 +133,7 @@ impl mirrors_server::Mirrors for MirrorsService {
         request: Request<pb::ListOriginsRequest>,
     ) -> Result<Response<pb::ListOriginsResponse>, Status> {
         let (registry, _, time_left) = accept(request);
-        let WithHeader { header, value } = registry.list_origins(time_left).await.map_err(status)?;
+        let WithHeader { header, value } = registry.mirrors().list_origins(time_left).await.map_err(status)?;
         Ok(Response::new(pb::ListOriginsResponse {
             header: Some(response::header(header)),
             origins: value.into_iter().map(origin).collect(),

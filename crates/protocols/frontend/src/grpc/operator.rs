@@ -43,14 +43,21 @@ impl operator_server::Operator for OperatorService {
             in_advance,
         } = message.try_into()?;
         let wait = PropagationWait::new(&admitted, propagate);
-        let scope = registry.scope_of_override(spec.target());
+        let scope = registry.propagation().scope_of_override(spec.target());
         let target = spec.target().clone();
         if !in_advance {
-            registry.require_match(&target, time_left).await.map_err(status)?;
+            registry
+                .operator()
+                .require_match(&target, time_left)
+                .await
+                .map_err(status)?;
         }
-        let result = registry.set_override(spec, expires_after, force, time_left).await;
+        let result = registry
+            .operator()
+            .set_override(spec, expires_after, force, time_left)
+            .await;
         let result = result.map_err(status)?;
-        let laggard = OptionFuture::from(propagate.map(|_| registry.laggard_of_zone(&target))).await;
+        let laggard = OptionFuture::from(propagate.map(|_| registry.operator().laggard_of_zone(&target))).await;
         let propagation = wait.finish_all(vec![scope], &result.header, laggard.flatten()).await;
         Ok(Response::new(pb::SetOverrideResponse {
             header: Some(response::header(result.header)),
@@ -70,9 +77,10 @@ impl operator_server::Operator for OperatorService {
             force,
             propagate,
         } = message.try_into()?;
-        let scope = registry.scope_of_override(&target);
+        let scope = registry.propagation().scope_of_override(&target);
         let wait = PropagationWait::new(&admitted, propagate);
         let result = registry
+            .operator()
             .clear_override(target, force, time_left)
             .await
             .map_err(status)?;
@@ -92,7 +100,11 @@ impl operator_server::Operator for OperatorService {
         let WithPropagation::<HostChange> { write, propagate } = message.try_into()?;
         let time_left = call.time_left();
         let wait = PropagationWait::new(&call, propagate);
-        let result = call.registry().set_host_availability(&write, time_left).await;
+        let result = call
+            .registry()
+            .operator()
+            .set_host_availability(&write, time_left)
+            .await;
         let WithHeader { header, value } = result.map_err(status)?;
         let written = value.instances.iter().filter(|it| it.outcome.is_ok());
         let services: BTreeSet<_> = written.map(|it| it.key.service_key()).collect();
@@ -133,7 +145,9 @@ impl operator_server::Operator for OperatorService {
             consistency,
             page,
         } = message.try_into()?;
-        let call = registry.list_overrides(&namespace, service.as_ref(), &page, consistency, time_left);
+        let call = registry
+            .operator()
+            .list_overrides(&namespace, service.as_ref(), &page, consistency, time_left);
         let result = call.await.map_err(status)?;
         let OverridePage { overrides, now, next } = result.value;
         let [overrides, version_overrides] = [false, true].map(|is_version| {
@@ -161,7 +175,9 @@ impl operator_server::Operator for OperatorService {
             min_available,
             reset,
         } = message.try_into()?;
-        let call = registry.set_service_settings(service, (patch, min_available), reset, time_left);
+        let call = registry
+            .operator()
+            .set_service_settings(service, (patch, min_available), reset, time_left);
         let result = call.await.map_err(status)?;
         Ok(Response::new(pb::SetServiceSettingsResponse {
             header: Some(response::header(result.header)),
@@ -180,7 +196,9 @@ impl operator_server::Operator for OperatorService {
     ) -> Result<Response<pb::GetServiceSettingsResponse>, Status> {
         let (registry, message, time_left) = accept(request);
         let GetServiceSettings { service, consistency } = message.try_into()?;
-        let call = registry.get_service_settings(&service, consistency, time_left);
+        let call = registry
+            .operator()
+            .get_service_settings(&service, consistency, time_left);
         let result = call.await.map_err(status)?;
         let (settings, min_available) = result.value;
         Ok(Response::new(pb::GetServiceSettingsResponse {
@@ -196,7 +214,11 @@ impl operator_server::Operator for OperatorService {
     ) -> Result<Response<pb::ListGuardsResponse>, Status> {
         let (registry, message, time_left) = accept(request);
         let ListGuards { consistency } = message.try_into()?;
-        let result = registry.list_guards(consistency, time_left).await.map_err(status)?;
+        let result = registry
+            .operator()
+            .list_guards(consistency, time_left)
+            .await
+            .map_err(status)?;
         Ok(Response::new(pb::ListGuardsResponse {
             header: Some(response::header(result.header)),
             guards: response::guards(&result.value),
@@ -209,7 +231,11 @@ impl operator_server::Operator for OperatorService {
     ) -> Result<Response<pb::RaiseGuardResponse>, Status> {
         let (registry, message, time_left) = accept(request);
         let RaiseGuard { scope, lasts } = message.try_into()?;
-        let result = registry.raise_guard(scope, lasts, time_left).await.map_err(status)?;
+        let result = registry
+            .operator()
+            .raise_guard(scope, lasts, time_left)
+            .await
+            .map_err(status)?;
         Ok(Response::new(pb::RaiseGuardResponse {
             header: Some(response::header(result.header)),
             changed: response::changed(result.value),
@@ -222,7 +248,7 @@ impl operator_server::Operator for OperatorService {
     ) -> Result<Response<pb::DropGuardResponse>, Status> {
         let (registry, message, time_left) = accept(request);
         let DropGuard { scope } = message.try_into()?;
-        let result = registry.drop_guard(scope, time_left).await.map_err(status)?;
+        let result = registry.operator().drop_guard(scope, time_left).await.map_err(status)?;
         Ok(Response::new(pb::DropGuardResponse {
             header: Some(response::header(result.header)),
             existed: result.value,

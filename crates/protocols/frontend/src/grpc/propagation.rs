@@ -47,9 +47,10 @@ impl<'a> PropagationWait<'a> {
         laggard: Option<Laggard>,
     ) -> Option<pb::Propagation> {
         let (wait, until) = self.requested?;
+        let requests = self.registry.propagation();
         let barriers = scopes.into_iter().map(|scope| {
             let time_left = until.saturating_sub(self.registry.clock().now());
-            self.registry.await_propagation(scope, written, wait, time_left)
+            requests.await_propagation(scope, written, wait, time_left)
         });
         let mut all = Propagation::default();
         all.extend(laggard);

@@ -64,9 +64,8 @@ impl queries_server::Queries for QueriesService {
         let definition =
             definition.map_err(|error| Reason::InvalidArgument.status(format!("{:.512}", error.to_string())))?;
         let expected = Some(Revision::new(message.expected_revision));
-        let written = call
-            .registry()
-            .write_query(id, Some(definition), expected, call.time_left());
+        let operator = call.registry().operator();
+        let written = operator.write_query(id, Some(definition), expected, call.time_left());
         let WithHeader { header, value } = written.await.map_err(status)?;
         Ok(Response::new(pb::PutQueryResponse {
             header: Some(response::header(header)),

@@ -74,7 +74,7 @@ impl quotas_server::Quotas for QuotasService {
             let problem = "the quota has no limit: set max_instances, max_keys or max_bytes, or clear the quota";
             return Err(Reason::InvalidArgument.status(problem));
         }
-        let call = registry.set_quota(pattern.clone(), limits, time_left);
+        let call = registry.quotas().set_quota(pattern.clone(), limits, time_left);
         let WithHeader { header, value } = call.await.map_err(status)?;
         let usage = value.usage;
         Ok(Response::new(pb::SetQuotaResponse {
@@ -93,7 +93,9 @@ impl quotas_server::Quotas for QuotasService {
         request: Request<pb::ClearQuotaRequest>,
     ) -> Result<Response<pb::ClearQuotaResponse>, Status> {
         let (registry, message, time_left) = accept(request);
-        let call = registry.set_quota(parse_pattern(&message.pattern)?, QuotaLimits::default(), time_left);
+        let call = registry
+            .quotas()
+            .set_quota(parse_pattern(&message.pattern)?, QuotaLimits::default(), time_left);
         let WithHeader { header, value } = call.await.map_err(status)?;
         Ok(Response::new(pb::ClearQuotaResponse {
             header: Some(response::header(header)),
@@ -107,7 +109,10 @@ async fn read<T: Send + 'static>(
     call: &Call,
     respond: impl FnOnce(ResponseHeader, &ReadableUsage) -> T + Send + 'static,
 ) -> Result<Response<T>, Status> {
-    let view = call.registry().usage(Consistency::Linearizable, call.time_left());
+    let view = call
+        .registry()
+        .quotas()
+        .usage(Consistency::Linearizable, call.time_left());
     let WithHeader { header, value } = view.await.map_err(status)?;
     let worker = call.worker().await?;
     let message = worker.run(move || respond(response::header(header), &value)).await?;

@@ -61,7 +61,9 @@ impl RegistryService {
             size: requested_page.size().map_or(usize::MAX, NonZeroUsize::get),
             after: requested_page.after().cloned(),
         };
-        let call = registry.resolve(&service, &filter, &page, consistency, time_left);
+        let call = registry
+            .reads()
+            .resolve(&service, &filter, &page, consistency, time_left);
         let WithHeader { header, value } = call.await.map_err(status)?;
         self.page(header, value, requested_page.size(), len_max)
     }
@@ -129,7 +131,9 @@ impl registry_server::Registry for RegistryService {
             takeover,
             lifetime,
         } = write;
-        let call = registry.register(key, spec, takeover, lifetime, request_key, time_left);
+        let call = registry
+            .writes()
+            .register(key, spec, takeover, lifetime, request_key, time_left);
         let result = call.await.map_err(status)?;
         Ok(Response::new(pb::RegisterResponse {
             header: Some(response::header(result.header)),
@@ -156,7 +160,7 @@ impl registry_server::Registry for RegistryService {
             }));
         }
         let Update { key, generation, patch } = write;
-        let call = registry.update(key, generation, patch, request_key, time_left);
+        let call = registry.writes().update(key, generation, patch, request_key, time_left);
         let result = call.await.map_err(status)?;
         let Updated { generation, effect } = result.value;
         Ok(Response::new(pb::UpdateResponse {
@@ -184,7 +188,9 @@ impl registry_server::Registry for RegistryService {
             let (header, done) = atomic::write_if(registry, write, request_key, time_left).await?;
             (header, done.changed)
         } else {
-            let call = registry.deregister(write.key, write.generation, request_key, time_left);
+            let call = registry
+                .writes()
+                .deregister(write.key, write.generation, request_key, time_left);
             let result = call.await.map_err(status)?;
             (result.header, result.value)
         };
@@ -214,7 +220,9 @@ impl registry_server::Registry for RegistryService {
             let (header, done) = atomic::write_if(registry, write, request_key, time_left).await?;
             (header, done.generation, done.changed)
         } else {
-            let call = registry.set_availability(batch::availability_mutation(write), request_key, time_left);
+            let call = registry
+                .writes()
+                .set_availability(batch::availability_mutation(write), request_key, time_left);
             let result = call.await.map_err(status)?;
             let Updated { generation, effect } = result.value;
             (result.header, generation.get(), response::changed(effect))
@@ -249,7 +257,9 @@ impl registry_server::Registry for RegistryService {
             output,
         } = message.try_into()?;
         let check_result = (verdict, output);
-        let call = registry.report_check(key, generation, check, check_result, time_left);
+        let call = registry
+            .writes()
+            .report_check(key, generation, check, check_result, time_left);
         let result = call.await.map_err(status)?;
         Ok(Response::new(pb::ReportCheckResponse {
             header: Some(response::header(result.header)),
@@ -273,7 +283,8 @@ impl registry_server::Registry for RegistryService {
             key: request_key,
         } = WriteBatch::try_from(message)?;
         let ParsedItems { mutations, refused } = ParsedItems::new(items, registry.clock().wall_ms());
-        let call = registry.write_batch(mutations, request_key, time_left);
+        let writes = registry.writes();
+        let call = writes.write_batch(mutations, request_key, time_left);
         let result = call.await.map_err(status)?;
         Ok(Response::new(pb::WriteBatchResponse {
             header: Some(response::header(result.header)),
@@ -288,7 +299,7 @@ impl registry_server::Registry for RegistryService {
     ) -> Result<Response<pb::GetInstanceResponse>, Status> {
         let (registry, message, time_left) = accept(request);
         let GetInstance { key, consistency } = message.try_into()?;
-        let call = registry.get_instance(&key, consistency, time_left);
+        let call = registry.reads().get_instance(&key, consistency, time_left);
         let result = call.await.map_err(status)?;
         let (instance, shows_secrets) = result.value;
         Ok(Response::new(pb::GetInstanceResponse {
@@ -316,7 +327,9 @@ impl registry_server::Registry for RegistryService {
             page,
         } = message.try_into()?;
         let page = PageRequest::new(page.size().map_or(0, NonZeroUsize::get), page.after().cloned());
-        let call = registry.explain(&service, &filter, &page, consistency, time_left);
+        let call = registry
+            .reads()
+            .explain(&service, &filter, &page, consistency, time_left);
         let result = call.await.map_err(status)?;
         let (instances, last_id) = response::explained_page(&result.value.instances, self.limits.page_len_max);
         let next = last_id.or(result.value.next);
@@ -336,7 +349,9 @@ impl registry_server::Registry for RegistryService {
             consistency,
             policy,
         } = message.try_into()?;
-        let call = registry.pick(&service, &filter, &policy, consistency, time_left);
+        let call = registry
+            .reads()
+            .pick(&service, &filter, &policy, consistency, time_left);
         let result = call.await.map_err(status)?;
         Ok(Response::new(pb::PickResponse {
             header: Some(response::header(result.header)),
@@ -355,7 +370,9 @@ impl registry_server::Registry for RegistryService {
             consistency,
             page,
         } = message.try_into()?;
-        let call = registry.list_services(&namespace, &page, consistency, time_left);
+        let call = registry
+            .reads()
+            .list_services(&namespace, &page, consistency, time_left);
         let result = call.await.map_err(status)?;
         Ok(Response::new(pb::ListServicesResponse {
             header: Some(response::header(result.header)),
@@ -374,7 +391,7 @@ impl registry_server::Registry for RegistryService {
             consistency,
             page,
         } = message.try_into()?;
-        let call = registry.list_instances(&service, &page, consistency, time_left);
+        let call = registry.reads().list_instances(&service, &page, consistency, time_left);
         let result = call.await.map_err(status)?;
         let (page, shows_secrets) = result.value;
         let (instances, last_id) = response::page_showing(&page.instances, self.limits.page_len_max, shows_secrets);
@@ -393,7 +410,7 @@ impl registry_server::Registry for RegistryService {
     ) -> Result<Response<pb::ListNamespacesResponse>, Status> {
         let (registry, message, time_left) = accept(request);
         let ListNamespaces { consistency, page } = message.try_into()?;
-        let call = registry.list_namespaces(&page, consistency, time_left);
+        let call = registry.reads().list_namespaces(&page, consistency, time_left);
         let WithHeader { header, value } = call.await.map_err(status)?;
         let namespaces = value.namespaces.into_iter().map(|(name, counts)| pb::NamespaceSummary {
             name: name.into(),
@@ -417,7 +434,7 @@ impl registry_server::Registry for RegistryService {
             consistency,
             page,
         } = message.try_into()?;
-        let call = registry.find_instances(&search, &page, consistency, time_left);
+        let call = registry.reads().find_instances(&search, &page, consistency, time_left);
         let WithHeader { header, value } = call.await.map_err(status)?;
         let (instances, cut) = response::page(&value.instances, self.limits.page_len_max);
         let last = cut.and(value.instances[..instances.len()].last());

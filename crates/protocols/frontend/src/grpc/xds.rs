@@ -24,7 +24,11 @@ impl xds_server::Xds for XdsService {
         let after = (!message.page_token.is_empty()).then(|| message.page_token.parse());
         let invalid = |_| Reason::InvalidArgument.status("page_token is invalid: use that of the previous page");
         let page = PageRequest::new(message.page_size as usize, after.transpose().map_err(invalid)?);
-        let WithHeader { header, value } = registry.list_proxies(&page, time_left).await.map_err(status)?;
+        let WithHeader { header, value } = registry
+            .watches()
+            .list_proxies(&page, time_left)
+            .await
+            .map_err(status)?;
         let (streams, next) = value;
         Ok(Response::new(pb::ListXdsClientsResponse {
             header: Some(response::header(header)),

@@ -110,7 +110,11 @@ impl<'a> InstanceList<'a> {
         }
         let namespace = Some(query.namespace.as_str()).filter(|name| !name.is_empty());
         if let Ok(namespace) = namespace.map(str::parse).transpose() {
-            self.rpc.call.registry().count_reader(&namespace.unwrap_or_default());
+            self.rpc
+                .call
+                .registry()
+                .lookups()
+                .count_reader(&namespace.unwrap_or_default());
         }
         let mut names = Vec::new();
         let mut request = services_request(query);

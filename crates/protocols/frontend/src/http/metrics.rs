@@ -50,7 +50,7 @@ pub(crate) fn endpoint() -> Endpoint {
 async fn scrape(request: HttpRequest) -> Result<Response, Failure> {
     let registry = request.call().registry();
     let metrics = registry.metrics(READ_TIMEOUT).await.map_err(Error::from)?;
-    let view = registry.usage(Consistency::Stale, READ_TIMEOUT).await;
+    let view = registry.quotas().usage(Consistency::Stale, READ_TIMEOUT).await;
     let methods = request.gateway().request_counts();
     let mut page = member_page(&metrics, &methods, &request.gateway().token_files());
     record_durations(&mut page, &metrics.consensus, &methods);

@@ -195,7 +195,11 @@ impl Stream {
             self.session.watch(service);
         } else if let (Kind::Endpoints, Some(service)) = (kind, new_service) {
             self.session.watch(service);
-            let watching = self.call.registry().count_in_any_case(service, self.client_id.as_ref());
+            let watching = self
+                .call
+                .registry()
+                .lookups()
+                .count_in_any_case(service, self.client_id.as_ref());
             self.watching.insert(service.clone(), watching);
             // While access is open, this records a caller that would be refused.
             drop((self.call.registry()).catalog_with(Permission::Service(ServiceAction::Read, service.clone())));

@@ -128,7 +128,7 @@ impl DiskMonitor {
     fn report(&mut self, sample: DiskSpaceSample) {
         let space = self.reserve.space(sample, self.low);
         self.low = space.shortage.is_some();
-        self.consensus.report_disk(space);
+        self.consensus.monitoring().report_disk(space);
     }
 
     async fn delete_ballast(&mut self, free_bytes: u64) {

@@ -21,7 +21,7 @@ pub(super) async fn run(lessor: &Lessor, leadership: Leadership) {
     let mut armed_from = Instant::now();
     loop {
         sleep(TICK).await;
-        if !shared.consensus.is_reached_by_majority() {
+        if !shared.consensus.monitoring().is_reached_by_majority() {
             armed_from = Instant::now() + GRACE;
         }
         let is_armed = Instant::now() >= armed_from;

@@ -54,7 +54,9 @@ pub(super) async fn run(shared: &Shared, leadership: Leadership) {
     sleep(GRACE).await;
     if !has_all_renewals {
         // Only now, so that the clocks of the other voters are known.
-        shared.table().set_outage(shared.consensus.since_earlier_leaders());
+        shared
+            .table()
+            .set_outage(shared.consensus.monitoring().since_earlier_leaders());
     }
 }
 

@@ -296,7 +296,7 @@ impl RenewalBatch {
         let mut backoff = LEADER_RETRY;
         let mut hint: Option<MemberId> = None;
         loop {
-            if shared.consensus.is_isolated() && !shared.consensus.can_call_leader() {
+            if shared.consensus.monitoring().is_isolated() && !shared.consensus.monitoring().can_call_leader() {
                 let problem = "this member is cut off from the majority".to_owned();
                 return Err(Error::NoQuorum { problem });
             }

@@ -48,7 +48,7 @@ async fn run(own: MemberId, consensus: Consensus, clock: Arc<dyn Clock>) {
         let assigned = view.probers().map_or(&[][..], |probers| probers.members());
         let mut members = available_members(&status, own, assigned, now.saturating_sub(since));
         // An isolated member suspends its checks, even if it still responds to heartbeats.
-        members.retain(|member| consensus.is_linked_with(*member));
+        members.retain(|member| consensus.monitoring().is_linked_with(*member));
         if members != assigned {
             propose_probers(own, &consensus, members).await;
         }

@@ -6,10 +6,7 @@ use quorate_consensus::{Member, MemberRole};
 use quorate_model::{LogIndex, Term};
 
 use super::*;
-use crate::{
-    membership::{rules::LAG_ENTRIES_MAX, tests::member},
-    testing::member as id,
-};
+use crate::{membership::tests::member, testing::member as id};
 
 const LAST_LOG: u64 = 1_000;
 

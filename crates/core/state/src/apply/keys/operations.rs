@@ -13,13 +13,12 @@ use quorate_model::{
     old_rules,
 };
 
-use crate::rejection::EXAMINED_KEYS_MAX;
 use super::{locks::held, plan::Plan};
+use crate::rejection::EXAMINED_KEYS_MAX;
 use crate::{
     KeyRejection, KeyWrite, Limit, Rejection, RollbackPreview, Sender, State,
     keys::{Group, Undo},
 };
-
 
 /// The same for a transaction that is not a step, so that repeating an operation does not multiply the work of an entry.
 pub(super) const EXAMINED_AT_ONCE_MAX: usize = 2 * CHANGES_MAX;

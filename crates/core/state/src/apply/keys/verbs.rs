@@ -10,11 +10,8 @@ use quorate_model::{
     },
 };
 
+use super::{operations::EXAMINED_AT_ONCE_MAX, plan::Plan};
 use crate::rejection::EXAMINED_KEYS_MAX;
-use super::{
-    operations::EXAMINED_AT_ONCE_MAX,
-    plan::Plan,
-};
 use crate::{
     ConsulEntry, Content, Counted, KeyRejection, KeyVerb, Limit, Rejection, State, Verb, VerbFailure, VerbOutcome,
     Verbs,

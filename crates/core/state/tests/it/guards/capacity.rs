@@ -4,7 +4,7 @@ use quorate_model::{Availability, GuardCause, GuardScope, limits};
 use quorate_state::{Limit, Outcome, Rejection};
 
 use super::{Fleet, dropped, service};
-use crate::samples::{drop_guard, raise_guard, set_availability, snapshot_round_trip, web, web_scope, zone_scope};
+use crate::samples::{drop_guard, raise_guard, set_availability, snapshot_round_trip, web_scope, zone_scope};
 
 /// A node with raised guards for `count` services without instances.
 fn with_guards(count: usize) -> Fleet {

@@ -1,11 +1,11 @@
 //! Conditions under which guards are dropped.
 
-use quorate_model::{GuardCause, GuardScope, Liveness, LogTime, limits};
-use quorate_state::{Command, Effect, Outcome};
+use quorate_model::{GuardCause, GuardScope, Liveness, LogTime};
+use quorate_state::{Effect, Outcome};
 
 use super::{Fleet, dropped, share, share_percent};
 use crate::samples::{
-    Node, deregister, drop_guard, namespace_scope, raise_guard, register, set_settings, snapshot_round_trip, spec_of,
+    deregister, drop_guard, namespace_scope, raise_guard, register, set_settings, snapshot_round_trip, spec_of,
     web_scope,
 };
 

@@ -5,9 +5,8 @@ use quorate_state::{Command, Mutation};
 
 use super::{Fleet, service};
 use crate::samples::{
-    clear_override, deregister, disable_target, drop_guard, key, namespace_scope, parts, raise_guard, register,
-    register_with_lease, revoke, set_availability, set_override, snapshot_round_trip, spec_of, update, web_scope,
-    zone_scope,
+    clear_override, disable_target, drop_guard, key, namespace_scope, parts, raise_guard, register,
+    register_with_lease, set_availability, set_override, snapshot_round_trip, spec_of, update, web_scope, zone_scope,
 };
 
 #[test]

@@ -1,11 +1,11 @@
 //! Unguarded leases: guards neither count nor keep their instances.
 
-use quorate_model::{GuardCause, GuardScope, LeaseId, Liveness, old_rules};
-use quorate_state::{Effect, Outcome, Rejection, Sender};
+use quorate_model::{GuardCause, GuardScope, Liveness, old_rules};
+use quorate_state::Sender;
 
 use super::Fleet;
 use crate::samples::{
-    Node, grant, grant_unguarded, key, lapse, minimum_patch, raise_guard, register_with_lease, set_settings,
+    Node, grant_unguarded, key, lapse, minimum_patch, raise_guard, register_with_lease, set_settings,
     snapshot_round_trip, web_scope,
 };
 

@@ -3,7 +3,7 @@
 use quorate_model::{
     Revision,
     keys::{
-        Requires, Value,
+        Value,
         limits::{DELETIONS_MAX, HISTORY_LEN_MAX, VALUE_LEN_MAX},
     },
 };

@@ -7,9 +7,7 @@ use quorate_model::{
 };
 use quorate_state::{Command, Effect, KeyRejection, Limit, Outcome, Rejection};
 
-use super::{
-    Store, TAKEN_DELAY_MS, acquire, grant_strict, keyed, lapse, name, prefix, put, transacted, transaction, value,
-};
+use super::{Store, TAKEN_DELAY_MS, acquire, grant_strict, keyed, lapse, name, prefix, put, transacted, transaction};
 use crate::samples::{self, grant, raise_guard, register_with_lease, revive, revoke};
 
 fn held(key: &str, lease: LeaseId) -> Rejection {

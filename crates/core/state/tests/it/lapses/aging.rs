@@ -3,7 +3,7 @@
 use quorate_model::{LogTime, limits};
 use quorate_state::{Command, Outcome};
 
-use super::{lapsed, passed};
+use super::passed;
 use crate::{
     canonical,
     guards::share_percent,

@@ -1,12 +1,12 @@
 //! Instances attached to leases: granted ones, and leases of a single registration.
 
-use quorate_model::{Generation, Holder, LeaseId, LeaseKind, Lifetime, limits};
-use quorate_state::{Command, LeaseRecord, Limit, Outcome, RegistrationChange, Rejection};
+use quorate_model::{LeaseId, Lifetime, limits};
+use quorate_state::{Limit, Outcome, RegistrationChange, Rejection};
 
 use super::{LAPSED, over, registered};
 use crate::samples::{
-    Node, batch, deregister, grant, key, lapse, register, register_with_lease, register_with_lifetime,
-    register_with_ttl, revive, revoke, snapshot_round_trip, spec_of, take_over, ttl,
+    Node, batch, grant, key, lapse, register, register_with_lease, register_with_lifetime, register_with_ttl,
+    snapshot_round_trip, spec_of, ttl,
 };
 
 #[test]

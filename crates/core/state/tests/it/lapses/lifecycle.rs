@@ -1,16 +1,10 @@
 //! Lapse, revival and expiry of leases.
 
-use quorate_model::{
-    Availability, ClusterId, Epoch, InstanceKey, Leadership, LeaseId, Liveness, LogIndex, LogTime, MemberId, Revision,
-    Term,
-};
-use quorate_state::{Command, Effect, Event, LeaseRecord, Outcome, Rejection};
+use quorate_model::LeaseId;
+use quorate_state::{Command, Effect, Outcome};
 
 use super::{lapsed, leased, passed};
-use crate::samples::{
-    LEADERSHIP, Node, batch, deregister, grant, grant_with_remove_after, key, lapse, register, register_with_ttl,
-    revive, revoke, set_availability, snapshot_round_trip, spec_of,
-};
+use crate::samples::{grant_with_remove_after, lapse, revive, snapshot_round_trip};
 
 #[test]
 fn granting_a_lapsed_lease_again_does_not_revive_it() {

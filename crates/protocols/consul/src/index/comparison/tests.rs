@@ -7,10 +7,10 @@ mod samples;
 use std::collections::VecDeque;
 
 use proptest::{collection::vec, prelude::*};
-use quorate_model::{Endpoint, InstanceKey, ReadableServices, Resync, Revision, WatchScope};
+use quorate_model::{Endpoint, InstanceKey, Resync, Revision, WatchScope};
 use quorate_registry::{CatalogChange, ChangeBatch};
 use quorate_state::{Command, Mutation, State};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 
 use self::samples::{
     Node, clear_override, deregister, key, parts, position, register, set_override, spec, zone_out_target,

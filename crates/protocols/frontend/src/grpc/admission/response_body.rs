@@ -10,10 +10,7 @@ use std::{
 
 use axum::response::Response;
 use bytes::{BufMut as _, Bytes, BytesMut};
-use http::{
-    HeaderMap, HeaderValue,
-    header::{CONTENT_TYPE, USER_AGENT},
-};
+use http::{HeaderMap, HeaderValue, header::CONTENT_TYPE};
 use http_body_util::StreamBody;
 use hyper::body::{Body as HttpBody, Frame};
 use quorate_gateway::{Call, PIECE_LEN_MIN, Unread, UnreadResponses};

@@ -29,7 +29,7 @@ pub(super) async fn list_events(
     let (query, wait) = parse::events(&message, call.registry().clock().wall_ms())?;
     let end = Instant::now() + wait;
     if query.range != EventRange::Newest {
-        call.registry().catch_up_timeline(call.time_left()).await;
+        call.registry().timeline().catch_up_timeline(call.time_left()).await;
     }
     let period_start_ms = (!message.since.is_empty()).then_some(*query.times_ms.start());
     let page = follow(call, query, end, stopping).await?;
@@ -40,7 +40,8 @@ pub(super) async fn list_events(
 }
 
 async fn list(call: &Call, query: &EventQuery) -> Result<WithHeader<EventPage>, Status> {
-    let page = call.registry().list_events(query, call.time_left());
+    let timeline = call.registry().timeline();
+    let page = timeline.list_events(query, call.time_left());
     page.await.map_err(status)
 }
 
@@ -57,7 +58,7 @@ async fn follow(
         let started = Instant::now();
         let listed = list(call, &query).await?;
         let (page, left) = (&listed.value, end.duration_since(Instant::now()));
-        let (last, may_fill) = (page.last, registry.may_fill(&page.gaps));
+        let (last, may_fill) = (page.last, registry.timeline().may_fill(&page.gaps));
         if may_fill && let Some(empty) = empty.take() {
             // The next request has its whole time to wait for the missing events.
             return Ok(empty);
@@ -76,7 +77,7 @@ async fn follow(
         let changed = timeout(left, async {
             sleep(pause).await;
             if is_empty {
-                registry.timeline_passed(last).await;
+                registry.timeline().timeline_passed(last).await;
             }
         });
         if call.block(left, stopping.run_until_cancelled(changed)).await?.is_none() {
@@ -89,7 +90,8 @@ async fn follow(
 pub(super) async fn resolve_at(call: &Call, message: pb::ResolveAtRequest) -> Result<pb::ResolveAtResponse, Status> {
     let registry = call.registry();
     let request = parse::resolve_at(&message, registry.clock().wall_ms())?;
-    let past = registry.resolve_at(&request.service, request.moment, &request.page, call.time_left());
+    let timeline = registry.timeline();
+    let past = timeline.resolve_at(&request.service, request.moment, &request.page, call.time_left());
     let WithHeader { header, value } = past.await.map_err(status)?;
     let (revision, instances) = (value.revision.get(), value.instances.into_iter());
     Ok(pb::ResolveAtResponse {
@@ -107,7 +109,8 @@ pub(super) async fn chart(
 ) -> Result<pb::GetServiceChartResponse, Status> {
     let registry = call.registry();
     let (service, query) = parse::chart(&message, registry.clock().wall_ms())?;
-    let chart = registry.service_chart(&service, query, call.time_left());
+    let timeline = registry.timeline();
+    let chart = timeline.service_chart(&service, query, call.time_left());
     let WithHeader { header, value } = chart.await.map_err(status)?;
     let has_others = value.points.iter().any(|point| point.others > 0);
     let versions = value.versions.into_iter().map(text);

@@ -86,12 +86,13 @@ async fn open(
         session: open.session,
         address: call.address().map_or_default(|address| address.to_string()),
     };
-    let opened = (call.registry()).watch_keys((watcher, open.progress_interval.as_duration()), scope, from);
+    let watches = call.registry().watches();
+    let opened = watches.watch_keys((watcher, open.progress_interval.as_duration()), scope, from);
     let opened = stopping.run_until_cancelled(opened).await.ok_or_else(member_stopping)?;
     let (header, watch) = opened.map_err(status)?;
     let header = Some(response::header(header));
     let stream = ClientStream {
-        cut_off: call.registry().cut_off(),
+        cut_off: call.registry().watches().cut_off(),
         call,
         requests,
         has_session,

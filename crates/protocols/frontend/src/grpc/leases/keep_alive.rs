@@ -208,7 +208,11 @@ async fn renew_all(registry: &CallerRegistry, frames: Vec<ParsedFrame>, is_routi
             failure: failure.to_owned(),
         })
     };
-    match registry.renew_leases_paced(leases, is_routine, FRAME_TIMEOUT).await {
+    match registry
+        .leases()
+        .renew_leases_paced(leases, is_routine, FRAME_TIMEOUT)
+        .await
+    {
         Ok(result) => {
             let header = response::header(result.header);
             let mut results = result.value.into_iter().peekable();

@@ -59,7 +59,11 @@ async fn write_all(
         atomic.conditions.extend(condition);
         atomic.operations.push(Operation::Mutate(mutation));
     }
-    let WithHeader { header, value } = registry.write_atomic(atomic, time_left).await.map_err(status)?;
+    let WithHeader { header, value } = registry
+        .writes()
+        .write_atomic(atomic, time_left)
+        .await
+        .map_err(status)?;
     let value = value.into_iter().map(batch::done_to_wire).collect();
     Ok(WithHeader { header, value })
 }

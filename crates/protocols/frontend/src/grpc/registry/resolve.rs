@@ -85,7 +85,7 @@ impl Resolver {
             return Ok(page.await?.into());
         }
         let (service, consistency) = (&request.service, request.consistency);
-        let available = registry.find_available(service, consistency, time_left).await;
+        let available = registry.reads().find_available(service, consistency, time_left).await;
         let WithHeader { header, value } = available.map_err(status)?;
         let state = match value {
             AvailableInstances::Uncacheable(page) => return Ok(self.service.page(header, page, None, len_max)?.into()),
@@ -108,7 +108,7 @@ impl Resolver {
         if let Some(cached) = self.cache.get(service, |version| state.has_version(version)) {
             return Ok(cached);
         }
-        let instances = call.registry().available_instances(state);
+        let instances = call.registry().reads().available_instances(state);
         let message = pb::ResolveResponse {
             service_known: true,
             instances: response::all_instances(&instances, self.service.limits.resolve_len_max)?,

@@ -122,13 +122,13 @@ where
         session,
         address: call.address().map_or_default(|address| address.to_string()),
     };
-    let (header, mut watch) = call.registry().watch(watcher).map_err(status)?;
+    let (header, mut watch) = call.registry().watches().watch(watcher).map_err(status)?;
     watch.set_progress_interval(progress_interval.as_duration());
     let mut stream = ClientStream {
         input: Input {
             requests: Some(requests),
             stopping: Box::pin(stopping.cancelled_owned()),
-            cut_off: Box::pin(call.registry().cut_off().cancelled_owned()),
+            cut_off: Box::pin(call.registry().watches().cut_off().cancelled_owned()),
             gate: PollGate::default(),
         },
         ends_at_half_close,

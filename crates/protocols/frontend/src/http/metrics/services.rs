@@ -37,7 +37,11 @@ async fn scrape(request: HttpRequest) -> Result<Response, Failure> {
     let mut services = Vec::new();
     let mut page = PageRequest::default();
     loop {
-        let found = call.registry().service_metrics(None, &page, call.next_step()).await;
+        let found = call
+            .registry()
+            .reads()
+            .service_metrics(None, &page, call.next_step())
+            .await;
         let found = found.map_err(Error::from)?.value;
         services.extend(found.services);
         page.after = found.next;
