@@ -135,13 +135,6 @@ impl Process {
     }
 
     /// Prints the end of a log.
-    #[cfg_attr(
-        not(test),
-        expect(
-            clippy::print_stderr,
-            reason = "the test runner captures it and shows it with the failed test"
-        )
-    )]
     pub(crate) fn show_log(log: &Path) {
         let text = read(log);
         let lines: Vec<&str> = text.lines().collect();

@@ -34,10 +34,6 @@ impl Program {
 }
 
 impl Drop for Program {
-    #[cfg_attr(
-        not(test),
-        expect(clippy::print_stderr, reason = "the test runner shows it with the failed test")
-    )]
     fn drop(&mut self) {
         if !std::thread::panicking() {
             return;

@@ -83,7 +83,8 @@ pub(crate) fn command() -> Command {
         .help_template("{options}")
         .mut_args(|it| it.help_heading(None));
     let options = plain.render_help();
-    let (header, literal) = (plain.get_styles().get_header(), plain.get_styles().get_literal());
+    let header = plain.get_styles().get_header();
+    let literal = plain.get_styles().get_literal();
     let mut lines = vec!["{about}\n\n{usage-heading} quorate [OPTIONS] <COMMAND>".to_owned()];
     for (title, names) in GROUPS {
         lines.push(format!("\n{header}{title}:{header:#}"));
@@ -107,10 +108,8 @@ pub(crate) fn command() -> Command {
 }
 
 fn with_examples(command: Command, parent: &str) -> Command {
-    let (path, header) = (
-        format!("{parent}{} ", command.get_name()),
-        *command.get_styles().get_header(),
-    );
+    let path = format!("{parent}{} ", command.get_name());
+    let header = *command.get_styles().get_header();
     let examples = EXAMPLES
         .iter()
         .filter(|example| format!("{example} ").starts_with(&path));

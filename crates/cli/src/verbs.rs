@@ -152,7 +152,8 @@ impl Context {
         quorate_server::misspelled_client_variables()
             .iter()
             .for_each(output::print_message);
-        let (builder, endpoints) = (global.client_builder()?, global.addresses());
+        let builder = global.client_builder()?;
+        let endpoints = global.addresses();
         let client = builder.clone().discover(false).build();
         Ok(Self {
             client: client.map_err(|error| Failure::from_request_error(&error, &endpoints))?,

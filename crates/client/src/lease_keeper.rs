@@ -196,7 +196,8 @@ impl LeaseHandle {
     /// Reports the current load of the lease holder.
     pub(crate) fn report_load(&self, load: Load) {
         if self.pending_load.set(load) {
-            let (lease, token) = (self.lease, self.token);
+            let lease = self.lease;
+            let token = self.token;
             // Fails if the task has ended. Then nothing is reported.
             let _task_ended = self.commands.send(LeaseCommand::ReportLoad { lease, token });
         }

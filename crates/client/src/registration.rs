@@ -294,7 +294,8 @@ impl Drop for Registration {
         let Ok(runtime) = Handle::try_current() else {
             return;
         };
-        let (shared, mut supervision) = (Arc::clone(&self.shared), mem::take(&mut self.supervision));
+        let shared = Arc::clone(&self.shared);
+        let mut supervision = mem::take(&mut self.supervision);
         // The result does not matter to the application. This takes at most a few request deadlines.
         drop(runtime.spawn(async move {
             supervision.shutdown().await;

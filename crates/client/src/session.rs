@@ -121,7 +121,8 @@ impl Client {
             ttl,
             remove_after,
         };
-        let (incarnation, requested_at) = (secret.incarnation(), Instant::now());
+        let incarnation = secret.incarnation();
+        let requested_at = Instant::now();
         let granted = self.grant(lease, incarnation).await?.value;
         let lease_handle = keep_alive.then(|| self.lease_keeper.keep(&self.rpc, granted, secret.clone(), requested_at));
         Ok(Session {

@@ -224,7 +224,8 @@ impl Collection {
 
     /// Creates an empty object by server-side apply, which a role can limit to one name. Returns the current object.
     pub(crate) async fn create_if_absent<T: DeserializeOwned>(&self, name: &str) -> Result<T, Failure> {
-        let (version, kind) = (self.kind.api_version(), self.kind.name());
+        let version = self.kind.api_version();
+        let kind = self.kind.name();
         let object = json!({ "apiVersion": version, "kind": kind, "metadata": { "name": name } });
         let request = self.request.patch(name, &patch_params(), &Patch::Apply(&object));
         self.api.send(request).await

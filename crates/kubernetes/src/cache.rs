@@ -65,7 +65,9 @@ impl<T: Object> Cache<T> {
         };
         match event {
             Some(Event::Listed(objects, version, at)) => {
-                (self.version, self.confirmed_at, self.problem) = (version, Some(at), None);
+                self.version = version;
+                self.confirmed_at = Some(at);
+                self.problem = None;
                 return self.replace_all(objects);
             }
             Some(Event::Put(object)) => {
@@ -148,7 +150,8 @@ impl<T: Object> Cache<T> {
     }
 
     fn insert(&mut self, object: T) -> Change<T> {
-        let (name, object) = (object.name().to_owned(), Rc::new(object));
+        let name = object.name().to_owned();
+        let object = Rc::new(object);
         let old = self.take(&name);
         if let Some(service) = object.service() {
             self.names_by_service.entry(service).or_default().insert(name.clone());

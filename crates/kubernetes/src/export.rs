@@ -185,7 +185,8 @@ impl Direction for Export<'_> {
         if matches!(plan.object, Some(ObjectChange::Create(_))) {
             self.creating.insert(service.clone());
         }
-        let (count, skipped) = (plan.instances, std::mem::take(&mut plan.skipped));
+        let count = plan.instances;
+        let skipped = std::mem::take(&mut plan.skipped);
         let changes = plan.describe(&context);
         let recheck_at = plan.recheck_after.map(|time| Instant::now() + time.min(RECHECK_MAX));
         let next = if changes.is_empty() {

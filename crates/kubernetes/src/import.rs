@@ -178,7 +178,8 @@ impl<'a> Import<'a> {
 
 /// The name of a pod that is new, deleted or replaced, or has another version.
 fn changed_pod(change: &Change<Pod>) -> Option<&str> {
-    let (old, new) = (change.old.as_deref(), change.new.as_deref());
+    let old = change.old.as_deref();
+    let new = change.new.as_deref();
     let [before, after] = [old, new].map(|pod| pod.map(|pod| (pod.uid(), pod.version())));
     old.or(new).filter(|_| before != after).map(Pod::name)
 }

@@ -71,7 +71,8 @@ async fn main() -> ExitCode {
 /// Stops at any point: the next start plans from the state of both sides.
 async fn run_until_signal(args: &Args) -> Result<(), String> {
     let listen = |kind| signal(kind).map_err(|error| format!("cannot handle signals: {error}"));
-    let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
+    let mut terminate = listen(SignalKind::terminate())?;
+    let mut interrupt = listen(SignalKind::interrupt())?;
     tokio::select! {
         result = Box::pin(supervisor::run(args)) => return result,
         _ = terminate.recv() => {}

@@ -114,7 +114,8 @@ impl Report {
             "Things that the sync currently skips or cannot do.",
         );
         for scope in &self.scopes {
-            let (labels, problems) = (labels(scope), scope.problems.borrow());
+            let labels = labels(scope);
+            let problems = scope.problems.borrow();
             for (reason, name) in Reason::ALL {
                 let count = problems
                     .values()

@@ -108,7 +108,8 @@ impl Supervisor<'_> {
             Err(Error::AccessDenied { .. }) => return Ok(None),
             result => result?.value,
         };
-        let (owner, purged) = (Some(self.args.cluster_name.owner()), self.args.import_namespaces());
+        let owner = Some(self.args.cluster_name.owner());
+        let purged = self.args.import_namespaces();
         for namespace in namespaces.iter().filter(|namespace| !purged.contains(&namespace.name)) {
             let mut search = InstanceSearch::default();
             search.namespace = Some(namespace.name.clone());
@@ -166,8 +167,10 @@ impl Supervisor<'_> {
         // These clients never switch to another cluster, whose catalog would look like a change.
         let builder = self.builder.clone().cluster_id(identity.quorate);
         // The import reads only its own instances, which does not make it a caller of their services.
-        let (importer, exporter) = (build(builder.clone().operator(true))?, build(builder)?);
-        let (args, connection) = (self.args, &*self.connection);
+        let importer = build(builder.clone().operator(true))?;
+        let exporter = build(builder)?;
+        let args = self.args;
+        let connection = &*self.connection;
         let workers = FuturesUnordered::new();
         for (namespace, scope) in &self.imports {
             let import = Import::new(args, &self.api, &importer, namespace, identity);

@@ -167,7 +167,8 @@ impl<D: Direction> Worker<'_, D> {
         }
         let count = self.failures.entry(service.clone()).or_default();
         *count = count.saturating_add(1);
-        let (count, mut problems) = (*count, done.failures);
+        let count = *count;
+        let mut problems = done.failures;
         let is_repeated = count >= ATTEMPTS_MAX && self.scope.is_current();
         let is_lasting = |problem: &Problem| {
             let may_pass = matches!(problem.reason, Reason::Conflict | Reason::ServerError);

@@ -30,7 +30,9 @@ impl Default for TcpDial {
 
 impl Dial for TcpDial {
     fn resolve(&self, host: &str) -> BoxFuture<'static, io::Result<Vec<IpAddr>>> {
-        let (resolver, host, team) = (Arc::clone(&self.resolver), host.to_owned(), self.team);
+        let resolver = Arc::clone(&self.resolver);
+        let host = host.to_owned();
+        let team = self.team;
         Box::pin(async move { resolver.resolve_for(team, &host).await })
     }
 
@@ -50,7 +52,8 @@ impl Dial for TcpDial {
     }
 
     fn for_team(&self, team: u64) -> Option<Arc<dyn Dial>> {
-        let (resolver, team) = (Arc::clone(&self.resolver), Some(team));
+        let resolver = Arc::clone(&self.resolver);
+        let team = Some(team);
         Some(Arc::new(Self { resolver, team }))
     }
 

@@ -18,7 +18,8 @@ pub async fn probe_readiness(address: &MemberAddress, expects_tls: bool, time_ma
         policy: ProbePolicy::new(Vec::new()).expect("an empty list is within the limit"),
         trust: Trust::none(),
     };
-    let (client, options) = (ProbeClient::new(config, Arc::new(SystemClock)), CheckOptions::default());
+    let client = ProbeClient::new(config, Arc::new(SystemClock));
+    let options = CheckOptions::default();
     let endpoint = Endpoint {
         address: address.host().clone(),
         port: address.port(),

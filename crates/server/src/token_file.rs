@@ -183,7 +183,8 @@ impl<T: FileToken> Reloader<T> {
         if !is_stable || now == self.used {
             return;
         }
-        let (setting, path) = (self.setting, self.path.display());
+        let setting = self.setting;
+        let path = self.path.display();
         match &now {
             Ok(token) => {
                 tracing::info!(setting, %path, "using the changed token");

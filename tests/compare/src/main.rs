@@ -95,7 +95,6 @@ async fn measure_etcd(EtcdArgs { endpoints, verb }: EtcdArgs) -> Result<String, 
     })
 }
 
-
 fn json(output: &impl Serialize) -> String {
     serde_json::to_string_pretty(output).expect("the output has text keys and plain values only")
 }

@@ -40,7 +40,6 @@ impl Peer {
         }
     }
 
-
     /// Error for a measurement that this product or this binary does not support.
     pub(crate) fn unsupported(self) -> Error {
         Error::Plan(format!("{} does not support this measurement", self.name()))

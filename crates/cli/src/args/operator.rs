@@ -198,7 +198,8 @@ pub(crate) enum AnyOverride {
 impl OverrideSetArgs {
     /// The override to set, in a namespace.
     pub(crate) fn spec(&self, namespace: &NamespaceName) -> Result<AnyOverride, Failure> {
-        let (weight, reason) = (self.weight, self.reason.clone());
+        let weight = self.weight;
+        let reason = self.reason.clone();
         let spec = match target(namespace, self.service.as_ref(), self.id.as_ref(), self.subject())? {
             AnyOverrideTarget::InstanceOrZone(target) => {
                 OverrideSpec::new(target, weight, reason).map(AnyOverride::InstanceOrZone)

@@ -59,9 +59,12 @@ impl EventsArgs {
             )));
         }
         let mut query = EventQuery::default();
-        (query.service, query.all_namespaces) = (self.service.clone(), self.all_namespaces);
-        (query.since_ms, query.until_ms) = (self.since, self.until);
-        (query.kinds, query.address) = (self.kinds.clone(), self.address.clone());
+        query.service.clone_from(&self.service);
+        query.all_namespaces = self.all_namespaces;
+        query.since_ms = self.since;
+        query.until_ms = self.until;
+        query.kinds.clone_from(&self.kinds);
+        query.address.clone_from(&self.address);
         query.revision = self.revision.map(|revision| Revision::new(revision.get()));
         query.grouped = !self.expand && self.revision.is_none();
         let default = self.revision.and(Some(LIMIT_MAX)).or(self.since.and(Some(SINCE_LIMIT)));

@@ -43,7 +43,8 @@ impl Certificates {
             tls::create_authority(&directory, AUTHORITY_VALIDITY, now)?;
         }
         let host = "localhost".parse().expect("the host name is valid");
-        let (server, peer) = (Purpose::Server(vec![host]), Purpose::Peer);
+        let server = Purpose::Server(vec![host]);
+        let peer = Purpose::Peer;
         for purpose in [&server, &peer] {
             if is_new || !is_valid(&purpose.files(&directory), now) {
                 // The file may be damaged, and has no names to keep.

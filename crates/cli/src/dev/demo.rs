@@ -66,7 +66,8 @@ impl Demo {
         // All instances pass first, so that the timeline shows the failure.
         wait_for_available(&operator, demo.registrations.len()).await?;
         demo.is_failing.store(true, Ordering::Relaxed);
-        let (service, id) = (shop::DRAINED.0.parse()?, shop::DRAINED.1.parse()?);
+        let service = shop::DRAINED.0.parse()?;
+        let id = shop::DRAINED.1.parse()?;
         operator
             .set_availability(&service, &id, None, Availability::Draining)
             .await?;

@@ -163,7 +163,8 @@ fn period(callers: &Callers) -> String {
             dropped,
         } = member.observation
     {
-        let (since, length) = (time_text(since_ms), duration_text(milliseconds(observed)));
+        let since = time_text(since_ms);
+        let length = duration_text(milliseconds(observed));
         let cause = if dropped { "dropped records" } else { "started" };
         return format!("since {since} ({length}), when member {} {cause}", label(member));
     }

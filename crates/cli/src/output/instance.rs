@@ -115,7 +115,8 @@ impl InstanceView {
             liveness,
             ..
         } = self;
-        let (endpoints, availability) = (self.endpoints_text(), self.availability_text());
+        let endpoints = self.endpoints_text();
+        let availability = self.availability_text();
         let origin = text_or_empty(
             self.origin
                 .as_ref()
@@ -189,7 +190,8 @@ impl InstanceView {
 
 impl From<&ResolvedInstance> for InstanceView {
     fn from(instance: &ResolvedInstance) -> Self {
-        let (key, spec) = (instance.key(), instance.spec());
+        let key = instance.key();
+        let spec = instance.spec();
         let metadata = spec.metadata().iter();
         Self {
             namespace: key.namespace.to_string(),

@@ -309,7 +309,8 @@ impl EntryView {
 
 impl From<&KeyVersion> for EntryView {
     fn from(version: &KeyVersion) -> Self {
-        let (entry, stamp) = (version.entry(), version.stamp());
+        let entry = version.entry();
+        let stamp = version.stamp();
         let value = entry.map_or_default(|entry| entry.value.clone());
         let holder = entry.and_then(|entry| entry.holder).map(|holder| HolderView {
             lease_id: holder.lease.get(),

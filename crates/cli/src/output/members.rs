@@ -173,7 +173,8 @@ impl View for MembersView {
         } else {
             ""
         };
-        let (log, header) = (self.last_log_index, self.header.line());
+        let log = self.last_log_index;
+        let header = self.header.line();
         format!("{members}\n\n{count}, log index {log}{changing}\n{header}")
     }
 }
@@ -218,7 +219,8 @@ impl View for MemberChangedView {
 impl View for LeaderTransferredView {
     fn text(&self, _detail: Detail) -> String {
         // Without the leader in the header: members of earlier versions may not know it yet.
-        let (leader, revision) = (member_label(self.leader_id), self.header.revision);
+        let leader = member_label(self.leader_id);
+        let revision = self.header.revision;
         format!("member {leader} is the leader; revision {revision}")
     }
 }

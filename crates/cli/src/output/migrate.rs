@@ -65,7 +65,8 @@ impl FindingView<'_> {
         let title = format!("{} ({}): {}", self.subject, self.verdict, self.advice);
         let mut lines = vec![title.trim_end().to_owned()];
         for item in &self.items[..shown] {
-            let (name, facts) = (escape(&item.name), escape(&item.detail));
+            let name = escape(&item.name);
+            let facts = escape(&item.detail);
             let separator = if facts.is_empty() { "" } else { ": " };
             lines.push(format!("  {name}{separator}{facts}"));
         }

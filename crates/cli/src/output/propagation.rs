@@ -74,7 +74,8 @@ impl PropagationView {
 
 impl LaggardView {
     fn line(&self) -> String {
-        let (member, problem) = (member_label(self.member_id), escape_controls(&self.problem));
+        let member = member_label(self.member_id);
+        let problem = escape_controls(&self.problem);
         match &self.session {
             None => format!("member {member}: {problem}"),
             Some(session) => format!(

@@ -219,7 +219,8 @@ impl From<&ClusterResponse<UsageReport>> for UsageReportView {
 impl View for UsageReportView {
     fn text(&self, _: Detail) -> String {
         let instances = count_text(self.total.instances, "instance");
-        let (keys, bytes) = (count_text(self.total.keys, "key"), size(self.total.bytes));
+        let keys = count_text(self.total.keys, "key");
+        let bytes = size(self.total.bytes);
         let more = if self.truncated { " (--top lists more)" } else { "" };
         let parts = [
             table_unless_empty(COUNT_COLUMNS, &self.limits),

@@ -153,10 +153,8 @@ impl StatusView {
             state_hash,
             ..
         } = details;
-        let (services, instances) = (
-            count_text(details.services, "service"),
-            count_text(details.instances, "instance"),
-        );
+        let services = count_text(details.services, "service");
+        let instances = count_text(details.instances, "instance");
         lines.push(format!(
             "log index {last_log_index}, applied {applied_index}, state hash {state_hash}"
         ));
@@ -194,7 +192,8 @@ impl From<&Status> for DetailsView {
 
 impl ProcessStatusView {
     fn line(&self) -> String {
-        let (seconds, mib) = (self.processor_ms / 1_000, self.resident_bytes >> 20);
+        let seconds = self.processor_ms / 1_000;
+        let mib = self.resident_bytes >> 20;
         format!("process {}: {seconds} s CPU time, {mib} MiB memory", self.pid)
     }
 }

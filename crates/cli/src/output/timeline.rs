@@ -330,7 +330,8 @@ impl From<&EventAuthor> for AuthorView {
 
 impl GapView {
     fn new(gap: &TimelineGap, newest: Revision, zone: &TimeZone) -> Self {
-        let (first_revision, last_revision) = (gap.first_revision.get(), gap.last_revision.get());
+        let first_revision = gap.first_revision.get();
+        let last_revision = gap.last_revision.get();
         let since = match gap.since_ms {
             0 => String::new(),
             ms => format!(", since {}", time_text::format(ms, zone)),

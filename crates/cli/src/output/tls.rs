@@ -81,7 +81,8 @@ impl NewCertificateView {
 
     /// A new certificate that the authority in the file `authority` has issued.
     pub(crate) fn new(purpose: &Purpose, created: &NewCertificate, authority: &Path) -> Self {
-        let (certificate, key) = (created.files.certificate.as_path(), created.files.key.as_path());
+        let certificate = created.files.certificate.as_path();
+        let key = created.files.key.as_path();
         let (configuration, environment) = match purpose {
             Purpose::Peer => (
                 settings([
@@ -219,7 +220,8 @@ fn problems(certificate: &Certificate, all: &[Certificate], now: Duration) -> Ve
     let chain = iter::successors(Some(certificate), issuer_of).take(all.len());
     let first = chain.min_by_key(|it| it.validity.1);
     if let Some(first) = first.filter(|first| first.validity.1 < expires_at) {
-        let (end, issuer) = (date(first.validity.1), &first.subject);
+        let end = date(first.validity.1);
+        let issuer = &first.subject;
         problems.push(format!(
             "is valid only until {end}, the expiry of the authority {issuer}"
         ));

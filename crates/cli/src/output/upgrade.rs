@@ -143,7 +143,8 @@ impl UpgradeStatusView {
                 format!("wait until member {silent} responds before you restart another one")
             }
             (Some(next), None) => {
-                let (next, left) = (next.label(), outdated.len() - 1);
+                let next = next.label();
+                let left = outdated.len() - 1;
                 format!("next: install version {newest} on member {next}, and restart it; {left} more after that")
             }
             (None, None) if self.feature_level >= target => "the upgrade is finished".to_owned(),

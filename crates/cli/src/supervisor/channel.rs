@@ -67,7 +67,8 @@ impl SupervisorChannel {
     pub(super) fn open(deadline: Duration) -> io::Result<(Self, OwnedFd)> {
         let (socket, other) = UnixStream::pair()?;
         socket.set_nonblocking(true)?;
-        let (stdin, bytes) = (io::stdin(), encode(deadline));
+        let stdin = io::stdin();
+        let bytes = encode(deadline);
         let descriptors = [stdin.as_fd()];
         let mut space = [MaybeUninit::uninit(); cmsg_space!(ScmRights(1))];
         let mut control = SendAncillaryBuffer::new(&mut space);

@@ -57,7 +57,8 @@ pub(super) fn list(excluded: &[Pid]) -> Option<Vec<Descendant>> {
         _ => Pid::from_raw(*Process::new(id).ok()?.status().ok()?.nspid?.get(depth - 1)?),
     };
     let mut stats: Vec<_> = all_processes().ok()?.filter_map(|it| it.ok()?.stat().ok()).collect();
-    let (mut found, mut parents) = (Vec::new(), vec![(own.pid, None)]);
+    let mut found = Vec::new();
+    let mut parents = vec![(own.pid, None)];
     while let Some((listed_id, parent)) = parents.pop() {
         for stat in stats.extract_if(.., |stat| stat.ppid == listed_id) {
             let Some(id) = local_id(stat.pid).filter(|id| !excluded.contains(id)) else {

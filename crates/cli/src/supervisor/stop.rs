@@ -60,7 +60,8 @@ impl Stop {
 
     /// Continues with SIGTERM, because a helper may survive another signal. Returns whether waiting can still succeed.
     pub(super) fn escalate(&mut self, processes: &[Descendant]) -> bool {
-        (self.signal, self.is_from_terminal) = (Signal::TERM, false);
+        self.signal = Signal::TERM;
+        self.is_from_terminal = false;
         let mut orphans = processes.iter().filter(|it| it.parent.is_none());
         orphans.any(|it| !self.unstoppable.contains(&it.id))
     }

@@ -46,7 +46,8 @@ async fn create_token(context: &Context, args: &TokenCreateArgs) -> Result<(), F
         .client
         .create_token(roles, args.description.clone(), args.expires_after);
     let response = context.send(creating).await?;
-    let (text, id) = (response.value.text.reveal(), response.value.token.id);
+    let text = response.value.text.reveal();
+    let id = response.value.token.id;
     let is_written = file.is_some();
     if let Some(file) = file {
         let advice = |problem| Failure::Failed(format!("{problem}; revoke the token: quorate token revoke {id}"));
@@ -64,7 +65,8 @@ async fn create_token(context: &Context, args: &TokenCreateArgs) -> Result<(), F
 }
 
 async fn store_token(context: &Context, args: &TokenCreateArgs, file: &Path) -> Result<(), Failure> {
-    let (text, roles) = (token_file::read(file)?, args.roles.iter().cloned());
+    let text = token_file::read(file)?;
+    let roles = args.roles.iter().cloned();
     let storing = (context.client).store_token(text, roles, args.description.clone(), args.expires_after);
     context.print(&TokenStoredView::from(&context.send(storing).await?))
 }

@@ -23,7 +23,8 @@ use crate::{
 };
 
 pub(super) async fn run(context: &Context, args: &AgentArgs) -> Result<ExitCode, Failure> {
-    let (path, namespace) = (args.directory.clone(), context.namespace.clone());
+    let path = args.directory.clone();
+    let namespace = context.namespace.clone();
     let directory = Directory::new(path, Host::name(), namespace, args.allow_scripts);
     if args.check {
         return validate(directory, context.output);

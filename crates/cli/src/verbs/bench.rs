@@ -88,8 +88,10 @@ async fn reachable_endpoints(global: &GlobalArgs) -> Result<Vec<MemberAddress>, 
             "benchmarks do not support TLS: select members that accept plain text".to_owned(),
         ));
     }
-    let (mut reachable, mut last) = (Vec::new(), None);
-    let (builder, endpoints) = (global.client_builder()?, global.addresses());
+    let mut reachable = Vec::new();
+    let mut last = None;
+    let builder = global.client_builder()?;
+    let endpoints = global.addresses();
     for address in &endpoints {
         let client = builder.clone().endpoints([address.clone()]).discover(false).build();
         let client = client.map_err(|error| Failure::from_request_error(&error, &endpoints))?;

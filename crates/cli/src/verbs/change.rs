@@ -221,7 +221,8 @@ async fn report_if_out_of_traffic(context: &Context, InstanceArgs { service, id 
 /// Describes a service that is below its minimum, which never refuses a registration.
 async fn find_shortfall(context: &Context, service: &ServiceName) -> Option<String> {
     let metrics = context.client.service_metrics(Some(service)).await.ok()?.value.pop()?;
-    let (available, minimum) = (metrics.available, metrics.min_available);
+    let available = metrics.available;
+    let minimum = metrics.min_available;
     (available < minimum)
         .then(|| format!("{service} is below its minimum: {available} of {minimum} instances are available"))
 }

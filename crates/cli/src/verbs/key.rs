@@ -105,7 +105,8 @@ async fn delete(context: &Context, args: &KeyDeleteArgs) -> Result<(), Failure> 
         return Ok(());
     }
     if args.recursive {
-        let (prefix, namespace) = (args.key.as_str(), &context.namespace);
+        let prefix = args.key.as_str();
+        let namespace = &context.namespace;
         return Err(Failure::NotFound(format!(
             "no key begins with {prefix:?} in namespace {namespace}"
         )));
@@ -116,7 +117,8 @@ async fn delete(context: &Context, args: &KeyDeleteArgs) -> Result<(), Failure> 
 async fn list(context: &Context, args: &KeyListArgs) -> Result<(), Failure> {
     let keys = context.keys().consistency(args.read.consistency);
     let selection = args.revision.map_or(KeySelection::All, KeySelection::At);
-    let (mut entries, mut after) = (Vec::new(), None);
+    let mut entries = Vec::new();
+    let mut after = None;
     loop {
         let page = PageRequest::new(0, after);
         let request = keys.list_page(&args.prefix, selection, args.values, &page);
@@ -208,7 +210,8 @@ fn print_written(context: &Context, response: &ClusterResponse<Written>, change:
 }
 
 fn no_key(context: &Context, key: &KeyName) -> Failure {
-    let (key, namespace) = (key.as_str(), &context.namespace);
+    let key = key.as_str();
+    let namespace = &context.namespace;
     Failure::NotFound(format!("key {key:?} not found in namespace {namespace}"))
 }
 
@@ -219,7 +222,8 @@ fn read_value(path: &Path) -> Result<Value, Failure> {
 
 /// Reads a file or the standard input, unless it has more than `len_max` bytes.
 fn read(path: &Path, len_max: usize) -> Result<Vec<u8>, Failure> {
-    let (mut bytes, limit) = (Vec::new(), len_max as u64 + 1);
+    let mut bytes = Vec::new();
+    let limit = len_max as u64 + 1;
     let result = if path == Path::new(STDIN) {
         io::stdin().take(limit).read_to_end(&mut bytes)
     } else {

@@ -76,7 +76,8 @@ async fn run_command(context: &Context, args: &LockRunArgs) -> Result<ExitCode, 
 
 /// Also waits while a quota or another limit is full: if all standbys exited, the election would stay without a leader.
 async fn acquire(keys: &Keys, args: &LockRunArgs) -> Result<Lock, Error> {
-    let (started, mut pause) = (Instant::now(), LIMIT_PAUSE_MIN);
+    let started = Instant::now();
+    let mut pause = LIMIT_PAUSE_MIN;
     let left = || args.wait().map(|wait| wait.saturating_sub(started.elapsed()));
     loop {
         match Box::pin(keys.lock(args.key.clone(), options(args).wait(left()))).await {

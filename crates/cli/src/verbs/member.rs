@@ -143,7 +143,8 @@ async fn remove(context: &Context, args: &MemberRefArgs) -> Result<(), Failure> 
 }
 
 async fn replace(context: &Context, args: &ReplaceArgs) -> Result<(), Failure> {
-    let (old, new) = (find(context, &args.old).await?, find(context, &args.new).await?);
+    let old = find(context, &args.old).await?;
+    let new = find(context, &args.new).await?;
     if let Some(time) = args.wait.timeout() {
         wait(context, new, AwaitedState::CaughtUp, time).await?;
     }
@@ -202,7 +203,8 @@ pub(super) async fn transfer_leader(context: &Context, args: &TransferLeaderArgs
 async fn wait(context: &Context, id: MemberId, awaited: AwaitedState, time: Duration) -> Result<(), Failure> {
     let deadline = Instant::now() + time;
     context.load_names().await;
-    let (mut progress, label) = (ProgressLine::start(), member_label(id.get()));
+    let mut progress = ProgressLine::start();
+    let label = member_label(id.get());
     loop {
         let missing = match context.client.list_members().await {
             Ok(response) => {

@@ -147,7 +147,8 @@ pub(super) fn remote_side(
         RemoteAddress::Quorate(urls) => {
             // The addresses that members advertise in another network may belong to other hosts in this one.
             let builder = Client::builder().urls(urls.iter().cloned()).discover(false);
-            let (mut builder, mut tls) = (builder.deadline(context.timeout), TlsOptions::default());
+            let mut builder = builder.deadline(context.timeout);
+            let mut tls = TlsOptions::default();
             if let Some(file) = &remote.ca {
                 tls = tls.ca_file(file);
             }

@@ -33,8 +33,11 @@ pub(super) async fn run(context: &Context, args: &QuotaArgs) -> Result<(), Failu
 }
 
 async fn set(context: &Context, args: &QuotaSetArgs) -> Result<(), Failure> {
-    let (pattern, mut limits) = (&args.pattern, QuotaLimits::default());
-    (limits.instances, limits.keys, limits.bytes) = (args.instances, args.keys, args.bytes);
+    let pattern = &args.pattern;
+    let mut limits = QuotaLimits::default();
+    limits.instances = args.instances;
+    limits.keys = args.keys;
+    limits.bytes = args.bytes;
     let response = context.send(context.client.set_quota(pattern, limits)).await?;
     let usage = response.value.quota.usage;
     for (resource, used, limit) in [

@@ -62,7 +62,8 @@ pub(super) async fn instances(context: &Context, args: &InstancesArgs) -> Result
     }
     let mut search = InstanceSearch::default();
     search.namespace = (!args.all_namespaces).then(|| context.namespace.clone());
-    (search.service, search.address) = (args.service.clone(), args.address.clone());
+    search.service = args.service.clone();
+    search.address = args.address.clone();
     let mut response = context.send(client.find_instances(&search)).await?;
     retain_region(&mut response.value, args.region.as_ref());
     retain_origin(&mut response.value, args.origin.as_ref());

@@ -138,7 +138,8 @@ async fn save_stopped(directory: &Path, target: Target) -> Result<Saved, Failure
         .permissions(Permissions::from_mode(0o700))
         .tempdir()
         .map_err(|error| Failure::Failed(format!("cannot create a temporary directory: {error}; set TMPDIR")))?;
-    let (directory, scratch_path) = (directory.to_path_buf(), scratch.path().to_path_buf());
+    let directory = directory.to_path_buf();
+    let scratch_path = scratch.path().to_path_buf();
     let pieces = spawn_blocking(move || stopped_snapshot(&directory, &scratch_path)).await;
     let pieces = pieces
         .map_err(|error| Failure::Failed(error.to_string()))?

@@ -22,7 +22,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const STALENESS_MS_MAX: u64 = 10_000;
 
 pub(super) async fn events(context: &Context, args: &EventsArgs) -> Result<(), Failure> {
-    let (client, query) = (&context.client, args.query()?);
+    let client = &context.client;
+    let query = args.query()?;
     if args.follow {
         let mut signals = Signals::install()?;
         return tokio::select! {

@@ -49,7 +49,8 @@ fn open(context: &Context, args: &WatchArgs) -> Result<Watcher, Failure> {
         // The command configures an application, which depends on the service.
         client = client.operator(false);
     }
-    let (client, filter) = (client.build().map_err(|error| context.failure(&error))?, args.filter()?);
+    let client = client.build().map_err(|error| context.failure(&error))?;
+    let filter = args.filter()?;
     let mut builder = match (&args.service, &args.prefix) {
         (Some(service), _) => client.watch(service, filter),
         (None, Some(prefix)) => client.watch_prefix(prefix.clone(), filter),

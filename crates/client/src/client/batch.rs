@@ -96,7 +96,8 @@ impl Client {
 
     /// Splits writes into requests within the size limits.
     pub(crate) fn split(&self, writes: Vec<Write>) -> Vec<pb::WriteBatchRequest> {
-        let (mut requests, mut request) = (Vec::new(), pb::WriteBatchRequest::default());
+        let mut requests = Vec::new();
+        let mut request = pb::WriteBatchRequest::default();
         let mut len = ENVELOPE_LEN_MAX;
         for write in writes {
             let item = write.into_item(self.namespace.clone());

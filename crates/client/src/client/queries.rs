@@ -12,7 +12,8 @@ impl Client {
     /// Lists the prepared queries whose name and service this client may read, ordered by id. A long list takes several
     /// requests, and has the header of the last one.
     pub async fn list_queries(&self) -> Result<ClusterResponse<Vec<PreparedQuery>>, Error> {
-        let (mut value, mut page_token) = (Vec::new(), String::new());
+        let mut value = Vec::new();
+        let mut page_token = String::new();
         loop {
             let send = |channel, request| async move { QueriesClient::new(channel).list_queries(request).await };
             let request = pb::ListQueriesRequest { page_token };

@@ -164,7 +164,8 @@ impl Client {
         F: Fn(MemberService, Request<Q>) -> R + Sync,
         R: Future<Output = Result<Response<M>, tonic::Status>> + Send,
     {
-        let (mut token, mut list) = (String::new(), None);
+        let mut token = String::new();
+        let mut list = None;
         loop {
             let request_page = |consistency| request(consistency, token.clone());
             let page: ClusterResponse<response::ResponsePage<T>> = self.read(request_page, &send).await?;

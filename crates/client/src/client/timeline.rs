@@ -96,14 +96,16 @@ impl Client {
         let is_forward = query.revision.is_some() || query.after_revision.is_some();
         let mut request = self.events_request(query)?;
         let ClusterResponse { mut header, value } = self.events_page(&request).await?;
-        let (mut next, mut timeline) = (value.next_page_token, value.items);
+        let mut next = value.next_page_token;
+        let mut timeline = value.items;
         if !is_forward {
             timeline.events.reverse();
         }
         while timeline.events.len() < query.limit && advance_page(&mut request.page_token, next, &header)? {
             request.page_size = page_size(query.limit - timeline.events.len());
             let page = self.events_page(&request).await?;
-            (header, next) = (page.header, page.value.next_page_token);
+            header = page.header;
+            next = page.value.next_page_token;
             add_page(&mut timeline, page.value.items, is_forward);
         }
         if !is_forward {

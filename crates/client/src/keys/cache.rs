@@ -95,11 +95,13 @@ async fn follow(keys: Keys, prefix: KeyPrefix, mut watcher: KeyWatcher, state: w
 impl State {
     /// Returns whether the update is more than a progress marker.
     fn apply(&mut self, update: Update) -> bool {
-        let (event, is_event) = (&update.event, !update.event.is_progress());
+        let event = &update.event;
+        let is_event = !update.event.is_progress();
         if event.reset.is_some() {
             self.entries.clear();
         }
-        (self.revision, self.failure) = (event.revision, None);
+        self.revision = event.revision;
+        self.failure = None;
         self.current_at = self.current_at.max(update.current_at);
         for change in update.event.changes {
             match change {

@@ -159,7 +159,8 @@ impl Keys {
             comment: self.comment.as_str().to_owned(),
             ..pb::AcquireLockRequest::default()
         };
-        let (rpc, until) = (&self.client.rpc, Instant::now() + wait);
+        let rpc = &self.client.rpc;
+        let until = Instant::now() + wait;
         let send = |channel, mut request: Request<pb::AcquireLockRequest>| async move {
             // An attempt at another member waits only for the rest of the time.
             let left_ms = until.duration_since(Instant::now()).as_micros().div_ceil(1_000);
@@ -167,7 +168,8 @@ impl Keys {
             LocksClient::new(channel).acquire_lock(request).await
         };
         // A lease that holds the key already gets the same token, so the request is safe to repeat.
-        let (deadline, kind) = (Deadline::with_wait(rpc.deadline(), wait), RequestKind::IdempotentWrite);
+        let deadline = Deadline::with_wait(rpc.deadline(), wait);
+        let kind = RequestKind::IdempotentWrite;
         let acquired: ClusterResponse<Written> = match rpc.call_until(deadline, kind, &request, &send).await {
             Err(Error::OutcomeUnknown { message }) => return Err(unavailable(&message)),
             result => result?,

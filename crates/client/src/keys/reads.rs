@@ -54,7 +54,8 @@ impl Keys {
         selection: KeySelection,
     ) -> Result<ClusterResponse<Vec<Arc<KeyEntry>>>, Error> {
         let mut list = self.list_page(prefix, selection, true, &PageRequest::default()).await?;
-        let (epoch, revision) = (Some(list.header.epoch), list.header.revision);
+        let epoch = Some(list.header.epoch);
+        let revision = list.header.revision;
         let later = self.clone().consistency(Consistency::AtLeast { epoch, revision });
         let pinned = match selection {
             KeySelection::All => KeySelection::At(revision),

@@ -36,7 +36,8 @@ impl Keys {
     /// Creates or replaces a key. For conditions and flags, use a [transaction](Self::transaction).
     pub async fn put(&self, name: KeyName, value: Value) -> Result<ClusterResponse<Written>, Error> {
         let request = |common: pb::TransactRequest| {
-            let (key, value) = (name.as_str().to_owned(), value.bytes().clone());
+            let key = name.as_str().to_owned();
+            let value = value.bytes().clone();
             single!(PutKeyRequest { key: key, value: value }, common)
         };
         let send = |channel, request| async move { keys_client(channel).put_key(request).await };
@@ -152,7 +153,8 @@ impl Keys {
         F: Fn(MemberService, Request<Q>) -> R + Sync,
         R: Future<Output = Result<Response<pb::WriteKeysResponse>, Status>> + Send,
     {
-        let (client, transaction) = (&self.client, transaction.into_parts());
+        let client = &self.client;
+        let transaction = transaction.into_parts();
         transaction.check_counts().map_err(Error::invalid_argument)?;
         let mut rejected = None;
         loop {
@@ -174,7 +176,8 @@ impl Keys {
                 propagate: client.propagate,
             };
             let kind = key.map_or(RequestKind::Write, |_| RequestKind::IdempotentWrite);
-            let (request, deadline) = (request(write.into()), client.propagation_deadline());
+            let request = request(write.into());
+            let deadline = client.propagation_deadline();
             match (client.rpc.call_until(deadline, kind, &request, &send).await, key) {
                 // One repetition is enough: if it fails as well, the missing lease is one that the transaction names.
                 (Err(error), Some(key)) if rejected.is_none() && rejects_request_key(&error) => {

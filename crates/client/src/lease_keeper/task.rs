@@ -117,7 +117,8 @@ impl Task {
         }
         if self.schedule.is_empty() {
             // No stream is needed until there is another lease.
-            (self.stream, self.idle_member) = (None, None);
+            self.stream = None;
+            self.idle_member = None;
             self.pending.clear();
         }
     }
@@ -150,7 +151,8 @@ impl Task {
             timeout: max_wait,
         } = batch;
         self.last_frame += 1;
-        let (number, sent_at) = (self.last_frame, Instant::now());
+        let number = self.last_frame;
+        let sent_at = Instant::now();
         let request = stream::renewal_request(number, &leases, &loads);
         let frame = PendingFrame {
             leases,
@@ -199,7 +201,8 @@ impl Task {
         };
         while self.refreshing.try_join_next().is_some() {}
         if self.rpc.record_header(&member, &header) && self.refreshing.is_empty() {
-            let (rpc, member) = (Arc::clone(&self.rpc), Arc::clone(&member));
+            let rpc = Arc::clone(&self.rpc);
+            let member = Arc::clone(&member);
             self.refreshing.spawn(async move { rpc.refresh_members(&member).await });
         }
         let FrameResponse { number, renewed } = value;
@@ -247,14 +250,17 @@ impl Task {
             .stays_until
             .get_or_insert_with(|| now + self.rpc.retry_delay(&mut self.stay_backoff));
         if until <= now && self.pending.is_empty() {
-            (self.stream, self.idle_member, self.stays_until) = (None, Some(other), None);
+            self.stream = None;
+            self.idle_member = Some(other);
+            self.stays_until = None;
         }
     }
 
     /// Moves to a random member from time to time, as watches do.
     fn rebalance(&mut self) {
         if let Some(Ok(Some(other))) = self.moving.try_join_next() {
-            (self.stream, self.idle_member) = (None, Some(other));
+            self.stream = None;
+            self.idle_member = Some(other);
         }
         if *self.move_at.get_or_insert_with(|| self.rpc.next_move()) <= Instant::now() {
             let rpc = Arc::clone(&self.rpc);

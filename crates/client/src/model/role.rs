@@ -93,7 +93,9 @@ impl Role {
 #[doc(hidden)]
 impl From<quorate_model::Role> for Role {
     fn from(inner: quorate_model::Role) -> Self {
-        let (mut base, mut keys, mut mirrors) = (Vec::new(), Vec::new(), Vec::new());
+        let mut base = Vec::new();
+        let mut keys = Vec::new();
+        let mut mirrors = Vec::new();
         for rule in inner.rules().iter().cloned() {
             match rule {
                 AnyRule::Base(rule) => base.push(rule),

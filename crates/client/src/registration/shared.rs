@@ -394,7 +394,8 @@ impl Shared {
         let Some(active) = &inner.active else {
             return;
         };
-        let (generation, lease) = (active.generation, active.session.lease());
+        let generation = active.generation;
+        let lease = active.session.lease();
         let state = match state {
             KeepAliveState::Live | KeepAliveState::Revived => RegistrationState::Registered { generation, lease },
             KeepAliveState::Late => RegistrationState::Late { generation, lease },
@@ -431,7 +432,9 @@ impl ActiveRegistration {
         desired: DesiredAvailability,
         propagate: Option<Propagate>,
     ) -> Result<ClusterResponse<InstanceUpdated>, Error> {
-        let (service, id, generation) = (&shared.service, &shared.id, Some(self.generation));
+        let service = &shared.service;
+        let id = &shared.id;
+        let generation = Some(self.generation);
         let session = self.session_with(propagate);
         match desired.drain {
             Some(time) => session.drain(service, id, generation, time).await,

@@ -82,7 +82,8 @@ impl TryFrom<pb::ListCopiesResponse> for ClusterResponse<ResponsePage<Vec<Resolv
     type Error = InvalidField;
 
     fn try_from(message: pb::ListCopiesResponse) -> Result<Self, InvalidField> {
-        let (items, next_page_token) = (parse_list("copies", message.copies)?, message.next_page_token);
+        let items = parse_list("copies", message.copies)?;
+        let next_page_token = message.next_page_token;
         Self::new(message.header, ResponsePage { items, next_page_token })
     }
 }

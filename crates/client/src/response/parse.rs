@@ -32,7 +32,8 @@ impl<T> ClusterResponse<T> {
     }
 
     pub(crate) fn map<U>(self, convert: impl FnOnce(T) -> U) -> ClusterResponse<U> {
-        let (header, value) = (self.header, convert(self.value));
+        let header = self.header;
+        let value = convert(self.value);
         ClusterResponse { header, value }
     }
 }

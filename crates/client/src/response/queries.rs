@@ -45,7 +45,8 @@ impl TryFrom<pb::ListQueriesResponse> for ClusterResponse<QueryPage> {
             definition: query.definition,
             modify_revision: Revision::new(query.modify_revision),
         });
-        let (queries, next) = (queries.collect(), message.next_page_token);
+        let queries = queries.collect();
+        let next = message.next_page_token;
         Self::new(message.header, QueryPage { queries, next })
     }
 }

@@ -162,7 +162,8 @@ impl TryFrom<pb::SetQuotaResponse> for ClusterResponse<QuotaSet> {
         let set = message
             .quota
             .ok_or_else(|| InvalidField::missing("quota", "the quota"))?;
-        let (changed, quota) = (message.changed, quota(set));
+        let changed = message.changed;
+        let quota = quota(set);
         Self::new(message.header, QuotaSet { changed, quota })
     }
 }

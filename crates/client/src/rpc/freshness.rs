@@ -141,7 +141,8 @@ impl RpcClient {
         }
         while tasks.try_join_next().is_some() {}
         let (sender, finding) = watch::channel(Finding::default());
-        let (members, member) = (Arc::clone(&self.members), Arc::clone(member));
+        let members = Arc::clone(&self.members);
+        let member = Arc::clone(member);
         tasks.spawn(find_freshest(members, Arc::clone(&member), header.cloned(), sender));
         recent.push(Comparison {
             member,
@@ -182,7 +183,8 @@ async fn find_freshest(
             continue;
         }
         members.record_response(&other, false, &header);
-        let (fresher, is_current) = (Some(other), is_current(header.staleness_ms));
+        let fresher = Some(other);
+        let is_current = is_current(header.staleness_ms);
         finding.send_replace(Finding { fresher, is_current });
         if is_current {
             return member.mark_replaced();

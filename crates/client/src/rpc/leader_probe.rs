@@ -59,7 +59,8 @@ impl RpcClient {
         let Some(known) = known else {
             return pending().await;
         };
-        let (started, id) = (Instant::now(), member.member_id());
+        let started = Instant::now();
+        let id = member.member_id();
         sleep(PATIENCE).await;
         let mut elections = self.members.elections();
         let mut was_leader = known.was_won_by(member.address(), id);

@@ -300,14 +300,16 @@ impl MemberChannel {
     }
 
     async fn connect(&self) -> Result<Connection, Box<dyn Error + Send + Sync>> {
-        let (address, factory) = (self.address.clone(), self.factory.clone());
+        let address = self.address.clone();
+        let factory = self.factory.clone();
         let is_secure = factory.connector.is_secure();
         let credentials = Arc::clone(&factory.credentials);
         credentials.warn_if_exposed(&address, is_secure);
         let activity = Activity::default();
         let connection_activity = activity.clone();
         let connector = tower::service_fn(move |_uri| {
-            let (connecting, limit) = (factory.connector.connect(&address), factory.connect_timeout);
+            let connecting = factory.connector.connect(&address);
+            let limit = factory.connect_timeout;
             let connection_activity = connection_activity.clone();
             async move {
                 let connected = timeout(limit, connecting).await;

@@ -162,7 +162,8 @@ impl MemberPool {
         if self.is_pinned || !discovered.have_moved(expected, found) {
             return Err(expected);
         }
-        (discovered.cluster, discovered.is_outdated) = (Some(found), true);
+        discovered.cluster = Some(found);
+        discovered.is_outdated = true;
         Ok(())
     }
 
@@ -205,7 +206,9 @@ impl MemberPool {
     fn replace_leader(discovered: &mut Discovered, source: &MemberChannel, old: &Election, new: &Election) {
         let channels: Vec<_> = discovered.all().cloned().collect();
         for channel in channels.iter().filter(|channel| !ptr::eq(source, Arc::as_ptr(channel))) {
-            let (address, id, is_stalled) = (channel.address(), channel.member_id(), channel.is_stalled());
+            let address = channel.address();
+            let id = channel.member_id();
+            let is_stalled = channel.is_stalled();
             if new.was_won_by(address, id) {
                 continue;
             }
@@ -237,7 +240,8 @@ impl MemberPool {
         let mut discovered = self.discovered();
         let is_claimed = self.discovers && discovered.is_refresh_due();
         if is_claimed {
-            (discovered.refreshed, discovered.is_outdated) = (Some(Instant::now()), false);
+            discovered.refreshed = Some(Instant::now());
+            discovered.is_outdated = false;
         }
         is_claimed
     }

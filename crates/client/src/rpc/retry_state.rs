@@ -168,7 +168,8 @@ impl RetryState {
             return Err(self.final_error(last));
         }
         tokio::time::sleep(wait).await;
-        (self.reached, self.retry_after) = (false, Duration::ZERO);
+        self.reached = false;
+        self.retry_after = Duration::ZERO;
         Ok(())
     }
 

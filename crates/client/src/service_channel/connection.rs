@@ -156,11 +156,9 @@ impl PooledConnection {
             return attempt.outcome.clone();
         }
         let (result_sender, outcome) = watch::channel(None);
-        let (address, options, cooldown) = (
-            self.address.clone(),
-            Arc::clone(&self.options),
-            Arc::clone(&self.cooldown),
-        );
+        let address = self.address.clone();
+        let options = Arc::clone(&self.options);
+        let cooldown = Arc::clone(&self.cooldown);
         let mut task = JoinSet::new();
         task.spawn(async move {
             let connected = timeout(options.connect_timeout, connect(&address, &options, &cooldown)).await;
@@ -196,7 +194,8 @@ async fn connect(address: &MemberAddress, options: &ConnectOptions, cooldown: &A
     let (sender, connection) = connected.map_err(|error| unreachable(error.to_string()))?;
     // The task ends when all senders are dropped and all requests have completed, or when the connection breaks. The
     // waiting requests get the error.
-    let (cooldown, has_responded) = (Arc::clone(cooldown), Arc::new(AtomicBool::new(false)));
+    let cooldown = Arc::clone(cooldown);
+    let has_responded = Arc::new(AtomicBool::new(false));
     let connected = Http2Connection {
         sender,
         has_responded: Arc::clone(&has_responded),

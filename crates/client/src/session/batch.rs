@@ -73,13 +73,15 @@ impl Session {
 
     /// Sends a request until none of its writes is worth a retry, or the deadline passes.
     async fn write_request(&self, mut request: pb::WriteBatchRequest) -> ItemOutcomes {
-        let (count, deadline) = (request.items.len(), self.client.rpc.deadline());
+        let count = request.items.len();
+        let deadline = self.client.rpc.deadline();
         let slot = match self.reserve_sequence(deadline).await {
             Ok(slot) => slot,
             Err(error) => return vec![Err(error); count],
         };
         request.key = key_to_wire(slot.key(self.shared.lease));
-        let (mut batch_outcome, mut backoff) = (BatchOutcome::new(count), RETRY_BACKOFF);
+        let mut batch_outcome = BatchOutcome::new(count);
+        let mut backoff = RETRY_BACKOFF;
         loop {
             match self.send_all(deadline, &request).await {
                 Ok(BatchAttempt {
@@ -122,6 +124,7 @@ impl Session {
 }
 
 fn key_to_wire(key: RequestKey) -> Option<pb::RequestKey> {
-    let (items, key) = (Vec::new(), Some(key));
+    let items = Vec::new();
+    let key = Some(key);
     pb::WriteBatchRequest::from(WriteBatch { items, key }).key
 }

@@ -135,7 +135,8 @@ impl Entry {
     pub(super) fn apply(&mut self, id: SubscriptionId, message: Told) -> Result<Delivery, Violation> {
         let previous = self.resume.cursor();
         let now = Instant::now();
-        (self.last_received, self.has_received) = (now, true);
+        self.last_received = now;
+        self.has_received = true;
         if self.queue.is_behind() {
             return Ok(Delivery::Dropped);
         }

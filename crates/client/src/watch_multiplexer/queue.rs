@@ -182,7 +182,9 @@ impl State {
 
     /// Passes a position to the task. Returns whether the task has to be notified.
     fn report(&mut self, position: AckPosition) -> bool {
-        (self.acknowledged, self.reported, self.deferred) = (Some(position), Some(position), None);
+        self.acknowledged = Some(position);
+        self.reported = Some(position);
+        self.deferred = None;
         self.deferrals = 0;
         self.request_check()
     }

@@ -295,7 +295,8 @@ impl Task {
         {
             self.reset_silence();
         }
-        let (now, silence) = (Instant::now(), self.silence());
+        let now = Instant::now();
+        let silence = self.silence();
         let on_the_stream = self.entries.values().filter(|entry| entry.subscription.is_some());
         let deadline = on_the_stream.map(|entry| entry.silence_deadline(silence)).min();
         // A subscription without its first message has a longer timeout. After that message the regular one applies.

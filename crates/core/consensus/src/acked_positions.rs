@@ -149,7 +149,8 @@ impl PeerProgress {
         if self.leadership == leadership {
             self.matched = self.matched.max(index);
         } else if self.leadership < leadership {
-            (self.leadership, self.matched) = (leadership, index);
+            self.leadership = leadership;
+            self.matched = index;
         }
     }
 

@@ -195,7 +195,8 @@ impl Health {
 
     /// The shortest time within which a majority of the voters has called this member.
     pub(crate) fn called_by_majority_within(&self, voters: &VoterSets) -> Option<Duration> {
-        let (observations, now) = (self.lock(), Instant::now());
+        let observations = self.lock();
+        let now = Instant::now();
         let called_at = |id| {
             if id == self.own {
                 Some(now)
@@ -239,7 +240,8 @@ impl Health {
 
     /// Records a message of `sender`, unless the sender is not a member.
     pub(crate) fn receive(&self, sender: MemberId, gossip: Gossip) {
-        let (mut observations, now) = (self.lock(), Instant::now());
+        let mut observations = self.lock();
+        let now = Instant::now();
         if !observations.peers.contains_key(&sender) {
             return;
         }

@@ -65,7 +65,8 @@ impl Uncommitted {
                 clock.note_late_commit(wall_ms);
             }
         }
-        let (count, now) = (self.0.partition_point(|it| it.index <= last), Instant::now());
+        let count = self.0.partition_point(|it| it.index <= last);
+        let now = Instant::now();
         let late = self.0.drain(..count).filter(|it| now.duration_since(it.at) > DELAY_MAX);
         if let Some(wall_ms) = late.filter_map(|it| it.wall_ms).min() {
             clock.note_late_commit(wall_ms);

@@ -63,7 +63,8 @@ impl LeaderContact {
     /// The silence is counted in steps of at most `step_max`, however long each step really takes. So a pause of this
     /// member, during which messages wait in its sockets, does not count.
     pub(crate) async fn wait_silent(&self, leadership: LeaderId, silence_max: Duration, step_max: Duration) {
-        let (mut silence, mut heard_before) = (Duration::ZERO, None);
+        let mut silence = Duration::ZERO;
+        let mut heard_before = None;
         let mut is_silent = false;
         while silence < silence_max {
             let mut step = step_max.min(silence_max.saturating_sub(silence));

@@ -110,7 +110,8 @@ async fn run(raft: QuorateRaft, mut waiting: mpsc::Receiver<Proposal>, next: Arc
         {
             round.push(proposal);
         }
-        let (mut commands, mut proposers) = (Vec::new(), Vec::new());
+        let mut commands = Vec::new();
+        let mut proposers = Vec::new();
         for proposal in round.drain(..) {
             proposers.push((proposal.commands.len(), proposal.outcomes));
             commands.extend(proposal.commands);

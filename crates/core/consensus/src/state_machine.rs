@@ -200,7 +200,8 @@ impl StateMachine {
         let Some(observer) = self.observer.as_ref().filter(|it| it.wants(revision)) else {
             return;
         };
-        let (current, leader_id) = (self.membership.membership(), entry.log_id.leader_id);
+        let current = self.membership.membership();
+        let leader_id = entry.log_id.leader_id;
         let cause = entry.payload.cause.unwrap_or_default();
         // The first entry of a cluster has no leader.
         let previous = self.last_applied.map(|last| last.leader_id).filter(|id| id.term > 0);
@@ -242,7 +243,8 @@ impl StateMachine {
             time: command.stamp(),
             leadership: leadership(leader_id),
         };
-        let (revision, bytes) = (self.revision_at(at.get()), command.as_bytes());
+        let revision = self.revision_at(at.get());
+        let bytes = command.as_bytes();
         let applied = match self.observer.as_ref().filter(|it| it.wants(revision)) {
             None => self.state.apply_with_changes(position, bytes),
             Some(observer) => self
@@ -332,7 +334,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     where
         S: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
-        let (mut responses, mut turn_began) = (Vec::new(), Instant::now());
+        let mut responses = Vec::new();
+        let mut turn_began = Instant::now();
         while let Some((entry, responder)) = entries.try_next().await? {
             if let Some(end) = self.paused_until.take() {
                 sleep_until(end).await;

@@ -171,13 +171,15 @@ impl WallClock {
     }
 
     fn correct(&self, own_ms: u64) -> u64 {
-        let (own, offsets) = (self.offset_of(own_ms), self.lock());
+        let own = self.offset_of(own_ms);
+        let offsets = self.lock();
         let voters = || offsets.peers.values().filter(|(votes, _)| *votes);
         let mut clocks: Vec<i128> = voters().filter_map(|(_, offset)| *offset).chain([own]).collect();
         let is_unconfirmed = clocks.len() == 1 && voters().next().is_some();
         clocks.sort_unstable();
         // Of two medians, the earlier one counts, unless it is clearly before the time of the log.
-        let (earlier, later) = (clocks[(clocks.len() - 1) / 2], clocks[clocks.len() / 2]);
+        let earlier = clocks[(clocks.len() - 1) / 2];
+        let later = clocks[clocks.len() / 2];
         let is_behind = offsets.applied.is_some_and(|applied| applied - earlier > SKEW_MS_MAX);
         let median = if is_behind { later } else { earlier };
         // An unconfirmed clock must not set the time back either.

@@ -134,7 +134,8 @@ impl Checks {
         if options.iter().all(|options| options == CheckOptions::none()) {
             options.clear();
         }
-        let (checks, options) = (checks.into_boxed_slice(), options.into());
+        let checks = checks.into_boxed_slice();
+        let options = options.into();
         Ok(Self(
             (!checks.is_empty()).then(|| Arc::new(CheckList { checks, options })),
         ))

@@ -91,7 +91,8 @@ pub struct RequestKey {
 impl LeaseTtl {
     /// Creates it from milliseconds.
     pub fn from_ms(ms: u64) -> Result<Self, InvalidValue> {
-        let (min, max) = (limits::LEASE_TTL_MS_MIN, limits::LEASE_TTL_MS_MAX);
+        let min = limits::LEASE_TTL_MS_MIN;
+        let max = limits::LEASE_TTL_MS_MAX;
         let ttl = u32::try_from(ms).ok().and_then(NonZeroU32::new);
         let ttl = ttl.filter(|_| (min..=max).contains(&ms)).map(Self);
         ttl.ok_or_else(|| {
@@ -143,7 +144,8 @@ impl RemoveAfter {
 
     /// Creates it from milliseconds.
     pub fn from_ms(ms: u64) -> Result<Self, InvalidValue> {
-        let (min, max) = (limits::REMOVE_AFTER_MS_MIN, limits::REMOVE_AFTER_MS_MAX);
+        let min = limits::REMOVE_AFTER_MS_MIN;
+        let max = limits::REMOVE_AFTER_MS_MAX;
         if (min..=max).contains(&ms) {
             return Ok(Self(ms));
         }

@@ -151,7 +151,8 @@ impl Origin {
     pub fn copy_spec(&self, source: &InstanceSpec, weight: Weight) -> Result<InstanceSpec, InvalidValue> {
         let mut parts = source.clone().into_copy(self).into_parts();
         if self.standby {
-            let (name, max) = (&self.name, limits::SHORT_NAME_LEN_MAX);
+            let name = &self.name;
+            let max = limits::SHORT_NAME_LEN_MAX;
             let Locality { region, zone } = parts.locality;
             parts.locality = Locality {
                 region: region.map(|region| name.qualify(region.as_str(), max)).transpose()?,

@@ -79,7 +79,8 @@ impl AnyOverrideTarget {
 
     /// The service with its namespace. `None` for a whole namespace.
     pub fn service_key(&self) -> Option<ServiceKey> {
-        let (namespace, service) = (self.namespace().clone(), self.service()?.clone());
+        let namespace = self.namespace().clone();
+        let service = self.service()?.clone();
         Some(ServiceKey { namespace, service })
     }
 

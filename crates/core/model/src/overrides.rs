@@ -261,7 +261,9 @@ impl<T: Clone + Into<AnyOverrideTarget>> OverrideSpec<T> {
 
     /// The same override, with the type for targets of any kind.
     pub fn widen(self) -> OverrideSpec {
-        let (target, weight, reason) = (self.target.into(), self.weight, self.reason);
+        let target = self.target.into();
+        let weight = self.weight;
+        let reason = self.reason;
         OverrideSpec { target, weight, reason }
     }
 

@@ -156,7 +156,8 @@ impl TryFrom<Vec<u8>> for HashKey {
     type Error = InvalidValue;
 
     fn try_from(bytes: Vec<u8>) -> Result<Self, InvalidValue> {
-        let (len, max) = (bytes.len(), limits::HASH_KEY_LEN_MAX);
+        let len = bytes.len();
+        let max = limits::HASH_KEY_LEN_MAX;
         if (1..=max).contains(&len) {
             return Ok(Self(bytes.into()));
         }

@@ -58,7 +58,8 @@ impl FromStr for VersionRequirement {
             return Ok(Version::try_from(text)?.into());
         }
         let invalid = |problem: String| InvalidValue::new("version requirement", problem);
-        let (len, max) = (text.len(), limits::VERSION_REQUIREMENT_LEN_MAX);
+        let len = text.len();
+        let max = limits::VERSION_REQUIREMENT_LEN_MAX;
         if len > max {
             return Err(invalid(format!("{len} bytes are over the limit of {max}")));
         }

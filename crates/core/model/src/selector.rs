@@ -103,10 +103,8 @@ impl TryFrom<Vec<Selector>> for Selectors {
 
     fn try_from(selectors: Vec<Selector>) -> Result<Self, InvalidValue> {
         check_count("metadata selectors", selectors.len(), limits::SELECTORS_MAX)?;
-        let (len, max) = (
-            selectors.iter().map(Selector::len).sum::<usize>(),
-            limits::SELECTORS_LEN_MAX,
-        );
+        let len = selectors.iter().map(Selector::len).sum::<usize>();
+        let max = limits::SELECTORS_LEN_MAX;
         if len > max {
             let problem = format!("{len} bytes of keys and values are over the limit of {max}");
             return Err(InvalidValue::new("metadata selectors", problem));

@@ -146,7 +146,8 @@ impl InstanceSpec {
     pub fn with_margin(parts: SpecParts, margin: usize) -> Result<Self, InvalidValue> {
         parts.checks.check_endpoints(&parts.endpoints)?;
         let spec = Self::assemble(parts);
-        let (len, max) = (spec.encoded_len(), limits::LARGE_INSTANCE_LEN_MAX + margin);
+        let len = spec.encoded_len();
+        let max = limits::LARGE_INSTANCE_LEN_MAX + margin;
         if len > max {
             let problem = format!("{len} bytes are over the limit of {max}; shorten metadata or tags");
             return Err(InvalidValue::new("instance", problem));

@@ -120,7 +120,8 @@ fn query_to_wire(query: &PropagationQuery, wait_time: Duration) -> pb::AwaitRequ
                 let ranges = scopes.iter().filter(|scope| scope.range.is_prefix() == is_prefix);
                 ranges.map(|scope| scope.range.as_str().to_owned()).collect()
             };
-            let (names, prefixes) = (texts(false), texts(true));
+            let names = texts(false);
+            let prefixes = texts(true);
             (
                 namespace.into(),
                 String::new(),

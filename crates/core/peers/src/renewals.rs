@@ -204,7 +204,8 @@ impl pb::renewals_server::Renewals for RenewalsService {
         use pb::renew_response::Result;
         let request = request.into_inner();
         let leases = renewals_from_wire(&request)?;
-        let (age, time_left) = (ms(request.age_ms), ms(request.timeout_ms));
+        let age = ms(request.age_ms);
+        let time_left = ms(request.timeout_ms);
         let result = match self.0.renew(leases, age, time_left).await {
             Ok(renewals) => Result::Answered(results_to_wire(&renewals)),
             Err(RenewalError::NotLeader(leader)) => Result::NotLeader(pb::NotLeader {

@@ -184,7 +184,8 @@ impl<H: ProberHost> Engine<H> {
         };
         target.allow_start(now);
         defer_failure(target, &mut self.random_delay, now);
-        let (interval, timeout) = (probe_interval(target, now), target.target().timeout());
+        let interval = probe_interval(target, now);
+        let timeout = target.target().timeout();
         let at = match &target.stage {
             Stage::Waiting(due) if due.at > now + interval => {
                 self.schedule
@@ -334,7 +335,8 @@ fn defer_failure(state: &mut TargetState, random_delay: &mut RandomDelay, now: D
 
 /// The time between two probes of a target.
 fn probe_interval(state: &TargetState, now: Duration) -> Duration {
-    let (pace, health) = (state.target().check().pace, state.target().current_health());
+    let pace = state.target().check().pace;
+    let health = state.target().current_health();
     // A restarted instance has to pass soon after its start. And its generation has no votes: those of several members
     // have to meet before the next generation.
     let has_failed = health == Health::Critical || state.streak.has_failed(pace);

@@ -92,7 +92,8 @@ impl RemovedTargets {
             .into_iter()
             .flatten()
             .find(|it| now <= it.removed_at + AGE_MAX)?;
-        (state.streak, state.unanswered) = (progress.streak, Some(progress.unanswered));
+        state.streak = progress.streak;
+        state.unanswered = Some(progress.unanswered);
         state.allow_start(now);
         Some(progress.wait)
     }
@@ -117,7 +118,9 @@ impl RemovedTargets {
 
     /// The closest match first: the names, the request with its address, and the request of the instance.
     fn fingerprints(&self, target: &CheckTarget) -> [Fingerprint; 3] {
-        let (key, check, options) = (target.instance.key(), target.check(), target.options());
+        let key = target.instance.key();
+        let check = target.check();
+        let options = target.options();
         let address = (&target.endpoint().address, target.endpoint().port);
         let request = (&check.probe, &options.method, &options.body, target.timeout());
         [

@@ -151,7 +151,8 @@ impl TargetState {
         if self.target().instance.generation() != service[index].instance.generation() {
             self.reported = None;
         }
-        (self.service, self.index) = (Arc::clone(service), index);
+        self.service = Arc::clone(service);
+        self.index = index;
         let current = self.target().current_health();
         self.reported = self.reported.filter(|(verdict, _)| current != (*verdict).into());
     }
@@ -230,7 +231,8 @@ impl Targets {
         let Entry::Occupied(mut state) = self.states.entry(id) else {
             return false;
         };
-        let (old, new) = (state.get().target(), &service[index]);
+        let old = state.get().target();
+        let new = &service[index];
         if !old.is_same_probe(new) {
             // A healthy target gets traffic without a result of its own. Earlier failures must then still count, or
             // repeated registrations could keep a dead instance healthy, also with a new port each time.

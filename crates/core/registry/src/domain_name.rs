@@ -41,7 +41,8 @@ impl Selection {
     /// name is above all services.
     pub fn parse<'a>(labels: &'a [&'a str]) -> Option<(&'a [&'a str], Self)> {
         let at = labels.iter().rposition(|label| *label == "service")?;
-        let (names, attributes) = (&labels[..at], &labels[at + 1..]);
+        let names = &labels[..at];
+        let attributes = &labels[at + 1..];
         let (service, protocol) = with_underscores(names).unwrap_or_else(|| (names.join("."), None));
         // Any valid name will do for the attributes of a name without a service.
         let mut selection = Self::new(if names.is_empty() { "service" } else { &service })?;
@@ -101,7 +102,8 @@ pub fn with_underscores<'a>(labels: &[&'a str]) -> Option<(String, Option<&'a st
     let [first, middle @ .., last] = labels else {
         return None;
     };
-    let (first, last) = (first.strip_prefix('_')?, last.strip_prefix('_')?);
+    let first = first.strip_prefix('_')?;
+    let last = last.strip_prefix('_')?;
     let service = [&[first], middle].concat().join(".");
     Some((service, Some(last).filter(|last| !["tcp", "udp"].contains(last))))
 }

@@ -63,7 +63,8 @@ fn is_due<Q: ConsensusApi>(own_id: MemberId, consensus: &Q) -> bool {
         return false;
     }
     let view = consensus.view();
-    let (now, recorded) = (consensus.log_time(), view.log_time());
+    let now = consensus.log_time();
+    let recorded = view.log_time();
     let next = view.next_due();
     next.is_some_and(|next| next <= now || recorded.plus_ms(UNRECORDED_MAX_MS) < now)
 }

@@ -93,7 +93,9 @@ impl KeyRequests<'_> {
         time_left: Duration,
     ) -> Result<WithHeader<KeyPage>, Error> {
         let query = |state: &State, grants: &Grants| {
-            let (store, visible, after) = (state.keys(), grants.visible_keys(scope), page.after.as_ref());
+            let store = state.keys();
+            let visible = grants.visible_keys(scope);
+            let after = page.after.as_ref();
             let visible = visible.iter();
             let limits = (page.size, with_values);
             match selection {
@@ -227,7 +229,8 @@ impl KeyRequests<'_> {
         size: StoreSize,
         time_left: Duration,
     ) -> Result<WithHeader<TransactionOutcome>, Error> {
-        let (command, deadline) = (Command::SetStoreSize(size), self.registry.shared.deadline(time_left));
+        let command = Command::SetStoreSize(size);
+        let deadline = self.registry.shared.deadline(time_left);
         self.registry
             .write(&command, Retry::NotIdempotent, &deadline, transacted)
             .await
@@ -323,7 +326,9 @@ fn found(packed: &PackedEntry) -> Examined {
 }
 
 fn page_of(keys: impl Iterator<Item = Examined>, (size, with_values): (usize, bool)) -> Result<KeyPage, KeyRejection> {
-    let (mut page, mut len, mut last) = (KeyPage::default(), 0, None);
+    let mut page = KeyPage::default();
+    let mut len = 0;
+    let mut last = None;
     for (count, examined) in keys.enumerate() {
         if page.entries.len() >= size.max(1) || len >= PAGE_LEN || count >= EXAMINED_PER_PAGE_MAX {
             page.next = last;

@@ -150,7 +150,8 @@ impl Lookups {
 
     /// Copies the selected records. `is_selected` runs under the lock, and must be cheap.
     fn list(&self, is_selected: impl Fn(&Lookup) -> bool) -> Vec<Counted> {
-        let (tables, now) = (self.tables(), self.clock.now());
+        let tables = self.tables();
+        let now = self.clock.now();
         let all = tables.existing.records.iter().chain(&tables.missing.records);
         let selected = all.filter(|(lookup, _)| is_selected(lookup));
         let counted = selected.map(|(lookup, record)| Counted {
@@ -218,7 +219,8 @@ impl Tables {
             }
         }
         add_total(&mut self.totals, &lookup, record.count);
-        let (count, entry) = (record.count, self.existing.records.entry(lookup));
+        let count = record.count;
+        let entry = self.existing.records.entry(lookup);
         let entry = entry.and_modify(|shared| {
             shared.count += count;
             shared.activity.touch();
@@ -299,7 +301,8 @@ impl Lookup {
     }
 
     fn remove_labels(&mut self) {
-        (self.client, self.versions) = (None, Versions::Unknown);
+        self.client = None;
+        self.versions = Versions::Unknown;
         if let WatchScope::Prefix(namespace, _) = &self.scope {
             self.scope = WatchScope::Namespace(namespace.clone());
         }

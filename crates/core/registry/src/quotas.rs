@@ -99,10 +99,8 @@ impl QuotaRequests<'_> {
         limits: QuotaLimits,
         time_left: Duration,
     ) -> Result<WithHeader<QuotaOutcome>, Error> {
-        let (command, deadline) = (
-            Command::SetQuota(pattern, limits),
-            self.registry.shared.deadline(time_left),
-        );
+        let command = Command::SetQuota(pattern, limits);
+        let deadline = self.registry.shared.deadline(time_left);
         let expected = |outcome: Outcome| {
             let Outcome::QuotaSet(outcome) = outcome else {
                 return None;
@@ -203,7 +201,8 @@ impl ReadableUsage {
         let total: Usage = self.rows(pattern).map(|(_, _, usage)| usage).sum();
         let [mut namespaces, mut services, mut prefixes] = [(); 3].map(|()| Ranking::new(total, top));
         let [_, (selected, is_prefix)] = pattern.parts();
-        let (start, wildcard) = (selected.len(), if is_prefix { "*" } else { "" });
+        let start = selected.len();
+        let wildcard = if is_prefix { "*" } else { "" };
         for (namespace, name, usage) in self.rows(pattern) {
             namespaces.add((namespace, selected, wildcard), usage);
             if usage.keys == 0 {

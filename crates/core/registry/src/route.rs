@@ -78,7 +78,8 @@ impl<Q: ConsensusApi> Route<Q> {
                 },
                 Err(AttemptError::NotLeader(next)) => hint = next,
                 Err(AttemptError::Final(Error::OutcomeUnknown { problem })) if retry == Retry::Idempotent => {
-                    (hint, unknown_outcome) = (None, Some(problem));
+                    hint = None;
+                    unknown_outcome = Some(problem);
                 }
                 Err(AttemptError::Final(error)) => {
                     return Err(unknown_outcome.map_or(error, outcome_unknown));

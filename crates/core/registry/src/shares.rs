@@ -87,7 +87,8 @@ impl Shares {
 
     /// Like [`Self::acquire`], for work that a failure does not refuse. Neither the log nor the metrics show it.
     pub fn acquire_unreported(self: &Arc<Self>, caller: CallerKey, amount: usize) -> Result<Share, LimitReached> {
-        let (limit, max) = (self.limit, self.max);
+        let limit = self.limit;
+        let max = self.max;
         let usage = self.usage();
         let free = max.saturating_sub(usage.total);
         if amount > free {

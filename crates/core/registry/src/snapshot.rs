@@ -56,7 +56,8 @@ impl MemberRequests<'_> {
         let permit = Arc::clone(&self.registry.shared.snapshot_permits).try_acquire_owned();
         let permit = permit.map_err(|_| self.too_many_streams())?;
         let (capture, mut header) = self.capture(&deadline).await?;
-        let (state, token) = (capture.state(), self.registry.caller.token_id());
+        let state = capture.state();
+        let token = self.registry.caller.token_id();
         let is_backup_token = token.is_some_and(|id| state.access().backup_tokens().contains(&id));
         let for_keys = (!is_backup_token && may_have_secrets(state)).then_some(KeyPermission::All(KeyAction::Read));
         if let Some(permission) = for_keys.clone() {
@@ -98,7 +99,7 @@ impl MemberRequests<'_> {
         self.registry
             .shared
             .route
-            .propose(command.into(), Retry::Idempotent, &deadline)
+            .propose(command, Retry::Idempotent, &deadline)
             .await?;
         Ok(self.registry.header(&self.registry.shared.reader.current_view()))
     }

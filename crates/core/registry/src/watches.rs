@@ -178,7 +178,8 @@ impl WatchStream {
         let watched = VisibleTarget::new(watched, &readable);
         self.session.add_readable(readable);
         let load_target = with_loads.then(|| watched.clone());
-        let (scope, version) = (watched.scope.clone(), watched.filter.version.clone());
+        let scope = watched.scope.clone();
+        let version = watched.filter.version.clone();
         let caller = self.access.caller();
         let topic = caller.shared.watch_topics.acquire(caller.caller_key(), &watched);
         let topic = topic.map_err(|reached| Error::Overloaded {

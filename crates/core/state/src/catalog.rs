@@ -180,7 +180,8 @@ impl Service {
     /// The part of [`Self::count`] that depends on the health of the instance.
     fn count_traffic(&mut self, instance: &Instance, sign: isize) {
         let add = |count: &mut usize, applies: bool| *count = count.saturating_add_signed(sign * isize::from(applies));
-        let (state, has_port) = (EffectiveState::of(instance), instance.main_endpoint().is_some());
+        let state = EffectiveState::of(instance);
+        let has_port = instance.main_endpoint().is_some();
         let is_local_and_live = !instance.is_standby() && instance.lapse().is_none();
         add(&mut self.available, state.is_available(instance));
         add(
@@ -337,7 +338,8 @@ impl Catalog {
 
     /// Inserts an instance. Returns it as stored, and the one that it replaced.
     pub(crate) fn put(&mut self, instance: Instance) -> (Arc<Instance>, Option<Arc<Instance>>) {
-        let (key, id) = (instance.key().service_key(), instance.key().id.clone());
+        let key = instance.key().service_key();
+        let id = instance.key().id.clone();
         let service = if let Some(service) = self.services.get_mut(&key) {
             service
         } else {

@@ -87,7 +87,8 @@ fn unavailable(effective_states: &EffectiveStates, filter: &Filter, resolved: &R
 
 /// The cause for an instance that an override disables.
 pub fn disabled_by(disabling: &Override) -> Cause {
-    let (target, reason) = (disabling.spec.target(), disabling.spec.reason());
+    let target = disabling.spec.target();
+    let reason = disabling.spec.reason();
     let explanation = match target.kind() {
         _ if target.is_version() => format!("an override disables version {}: {reason}", target.subject()),
         OverrideKind::ZoneOut => format!("an override disables zone {}: {reason}", target.subject()),

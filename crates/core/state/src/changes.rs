@@ -96,7 +96,8 @@ impl State {
         });
         keys.sort_by(|one, other| one.key().cmp(other.key()));
         // Undoing the events that a large node adds would cost as much as causing them.
-        let (unsettled, own_events) = (self.catalog().clone(), events.len());
+        let unsettled = self.catalog().clone();
+        let own_events = events.len();
         self.settle_traffic(&mut events);
         let undo = |after: &Self| after.instances_before(unsettled.clone(), &events[..own_events], scales.clone());
         let before = before.or_else(|| (scales != *self.scales()).then(|| undo(self)));
@@ -192,7 +193,8 @@ fn indirect_changes(before: &State, after: &State, events: &[Event]) -> Changes 
         let (DiffItem::Add(key, _) | DiffItem::Remove(key, _) | DiffItem::Update { new: (key, _), .. }) = change;
         affected.scan(WatchScope::Service(key.clone()), |_| true);
     }
-    let (mut resolver_before, mut resolver_after) = (InstanceResolver::new(before), InstanceResolver::new(after));
+    let mut resolver_before = InstanceResolver::new(before);
+    let mut resolver_after = InstanceResolver::new(after);
     let instances = affected.keys.iter().map(|key| InstanceChange {
         before: before.instance(key).map(|instance| resolver_before.resolve(&instance)),
         after: after.instance(key).map(|instance| resolver_after.resolve(&instance)),
@@ -300,7 +302,8 @@ impl<'a> AffectedInstances<'a> {
     /// Adds the standby copies and the lapsed instances of the services that other instances serve now. Such a service
     /// has an affected instance already.
     fn add_failovers(&mut self) {
-        let (before, after) = (self.before, self.after);
+        let before = self.before;
+        let after = self.after;
         if !before.has_failovers() && !after.has_failovers() {
             return;
         }

@@ -519,7 +519,8 @@ impl ServiceGuards {
 
     /// The guard that covers the lapse of an instance of the service, if there is one. An operator's guard comes first.
     pub(crate) fn covering(&self, instance: &Instance) -> Option<Guard> {
-        let (lapse, zone) = (instance.lapse()?, instance.spec().locality().zone.as_ref());
+        let lapse = instance.lapse()?;
+        let zone = instance.spec().locality().zone.as_ref();
         let of_zone = zone.and_then(|zone| Some((GuardScope::Zone(zone.clone()), *self.zones.as_ref()?.get(zone)?)));
         let applies = |scope: &GuardScope| {
             self.tokens.as_ref().is_none_or(|tokens| {

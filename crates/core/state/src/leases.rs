@@ -230,7 +230,8 @@ impl Leases {
             record = record.sharing_with(other);
         }
         let lease = record.lease();
-        let (id, key) = (lease.id, holder_index_key(lease));
+        let id = lease.id;
+        let key = holder_index_key(lease);
         // Lease ids are revisions. One can exist already only if revisions have reached their maximum, or if one entry
         // creates two leases.
         let taken = self.records.contains_key(&id)
@@ -298,7 +299,8 @@ impl Leases {
     /// The newest leases with the digest of this owner and hash. The clones of a host share the hash.
     pub(crate) fn of_secret(&self, owner: Option<&Owner>, hash: Incarnation) -> impl Iterator<Item = &LeaseRecord> {
         let digest = holder_digest(owner, hash);
-        let (first, last) = ((digest, LeaseId::new(0)), (digest, LeaseId::new(u64::MAX)));
+        let first = (digest, LeaseId::new(0));
+        let last = (digest, LeaseId::new(u64::MAX));
         let newest = self.by_secret.range(first..=last).rev().take(LEASES_PER_SECRET_MAX);
         newest.filter_map(|(_, id)| self.get(*id))
     }
@@ -546,7 +548,8 @@ impl Leases {
         if key.sequence < record.window_start() || self.outcomes.contains_key(&key) {
             return false;
         }
-        let (token, last_used) = (record.token(), record.last_used());
+        let token = record.token();
+        let last_used = record.last_used();
         self.by_use.insert((token, last_used, key.lease));
         self.outcome_shares.add(token);
         self.outcomes.insert(key, outcome);

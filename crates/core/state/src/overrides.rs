@@ -159,7 +159,8 @@ impl Overrides {
             namespace: namespace.clone(),
             service,
         };
-        let (whole, after) = (scope(None), after.map(Scope::of));
+        let whole = scope(None);
+        let after = after.map(Scope::of);
         // An override of a whole namespace affects each of its services.
         let has_whole = readable.reaches(namespace) && after.as_ref().is_none_or(|after| *after <= whole);
         let of_namespace = self.scopes.get(&whole).filter(|_| has_whole);
@@ -275,7 +276,8 @@ impl ServiceOverrides {
         if self.is_empty() {
             return state;
         }
-        let (id, zone) = (&instance.key().id, instance.spec().locality().zone.as_ref());
+        let id = &instance.key().id;
+        let zone = instance.spec().locality().zone.as_ref();
         let of_service = self.of_service.as_deref();
         let weight = of_service.and_then(|overrides| overrides.weights.get(id)?.spec.weight());
         let weight = weight.or_else(|| self.of_version(instance, VersionEffect::Weight)?.spec.weight());

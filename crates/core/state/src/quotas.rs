@@ -260,7 +260,8 @@ impl Quotas {
     pub(crate) fn excess(&self, pattern: &KeyPattern, added: Usage) -> Option<QuotaRejection> {
         let quota = self.all.get(pattern)?;
         quota.limits.each().find_map(|(resource, limit)| {
-            let (used, added) = (quota.usage.get(resource), added.get(resource));
+            let used = quota.usage.get(resource);
+            let added = added.get(resource);
             (added > limit.saturating_sub(used)).then(|| QuotaRejection::Exceeded {
                 pattern: pattern.clone(),
                 resource,

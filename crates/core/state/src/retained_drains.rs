@@ -72,7 +72,8 @@ impl RetainedDrains {
     pub(crate) fn remove(&mut self, key: &InstanceKey) -> Option<RetainedDrain> {
         // A removal copies shared nodes of the map even if the key is absent, as for most registrations.
         let drain = self.by_key.get(key)?;
-        let (token, entry) = (drain.token, (drain.removed_at, key.clone()));
+        let token = drain.token;
+        let entry = (drain.removed_at, key.clone());
         self.shares.remove(token);
         self.change_service(token, key, |all| drop(all.remove(&entry)));
         self.by_key.remove(key)

@@ -30,7 +30,8 @@ pub(crate) fn alternate<I: Iterator>(mut sources: VecDeque<I>) -> impl Iterator<
 impl<G: Ord + Clone, T: Ord + Clone> Schedule<G, T> {
     /// Adds or removes a deadline.
     pub(crate) fn set(&mut self, group: &G, deadline: (LogTime, T), is_scheduled: bool) {
-        let (before, entry) = (self.earliest_of(group), (group.clone(), Some(deadline)));
+        let before = self.earliest_of(group);
+        let entry = (group.clone(), Some(deadline));
         if is_scheduled {
             self.items.insert(entry);
         } else {

@@ -229,7 +229,8 @@ impl State {
                     .access
                     .check_authorization(is_of_member, authorization, self.feature_level)
                     .and_then(|()| (authorization.fan_out_max).map_or(Ok(()), |max| self.check_fan_out(&command, max)));
-                let (sender, address) = (authorization.sender, authorization.address);
+                let sender = authorization.sender;
+                let address = authorization.address;
                 Ok(checked.map(|()| (command, Author { sender, address })))
             }
             Err(CommandError::Unreadable(error)) => Err(error),
@@ -256,7 +257,8 @@ impl State {
     /// higher than those of all clusters that were restored earlier, of which the snapshot knows nothing.
     #[must_use]
     pub fn into_restored(mut self, id: ClusterId, epoch: Epoch, wall_ms: u64) -> Self {
-        let (saved, now) = (self.revision().get(), wall_ms.saturating_mul(1_000));
+        let saved = self.revision().get();
+        let now = wall_ms.saturating_mul(1_000);
         let is_plausible = CLOCK_REVISIONS.contains(&now) && now > saved;
         let base = Revision::new(if is_plausible {
             now

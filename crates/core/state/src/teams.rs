@@ -16,7 +16,8 @@ pub struct Teams(ByPrefix<ByPrefix<OrdSet<u64>>>);
 impl Teams {
     /// A hash of the roles that may register a service, apart from their rules for all services.
     pub fn of(&self, key: &ServiceKey) -> Option<u64> {
-        let (namespace, service) = (prefix(key.namespace.as_str()), prefix(key.service.as_str()));
+        let namespace = prefix(key.namespace.as_str());
+        let service = prefix(key.service.as_str());
         let roles = matching(&self.0, &namespace).flat_map(|services| matching(services, &service));
         let roles: BTreeSet<u64> = roles.flatten().copied().collect();
         roles.into_iter().reduce(u64::wrapping_add)

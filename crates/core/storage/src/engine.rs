@@ -137,7 +137,8 @@ impl From<io::Error> for EngineOpenError {
 impl UnitMeter {
     /// Adds values of the given lengths, or fails if they exceed a limit.
     fn count(&mut self, value_lens: impl Iterator<Item = usize>) -> io::Result<()> {
-        let (mut operations, mut bytes) = (self.operations, self.bytes);
+        let mut operations = self.operations;
+        let mut bytes = self.bytes;
         for len in value_lens {
             if len > VALUE_LEN_MAX {
                 return Err(refused(format!(

@@ -171,7 +171,8 @@ impl Log {
         let records = frame(first, previous, entries);
         let mut state = self.0.lock_open()?;
         if next.is_none() {
-            (state.first, state.next) = (first, first);
+            state.first = first;
+            state.next = first;
             state.tail.truncate(0);
             state.tail.purge(first);
             state.sizes = SizeIndex::default();
@@ -179,7 +180,8 @@ impl Log {
         for (index, record) in &records {
             state.tail.push(record.clone());
             state.sizes.push(*index, record.framed().len());
-            (state.next, state.checksum) = (index + 1, record.checksum());
+            state.next = index + 1;
+            state.checksum = record.checksum();
         }
         state.evict();
         state.queue.push(Job {
@@ -218,7 +220,8 @@ impl Log {
             state.tail.truncate(next);
             state.sizes.truncate(next);
             state.first = state.first.min(next);
-            (state.next, state.checksum) = (next, checksum);
+            state.next = next;
+            state.checksum = checksum;
             state.durable_next = state.durable_next.min(next);
             state.truncations_queued += 1;
             state.generation += 1;
@@ -256,7 +259,8 @@ impl Log {
             state.purged = Some(position);
             state.first = next;
             if next > state.next {
-                (state.next, state.checksum) = (next, checksum);
+                state.next = next;
+                state.checksum = checksum;
             }
             state.tail.purge(next);
             state.sizes.purge(next);
@@ -338,7 +342,8 @@ impl Log {
             let (records, generation) = self.read_records(start..range.end, READ_BYTES_MAX).await?;
             if *first_generation.get_or_insert(generation) != generation {
                 // Records were removed between two pages: start again with the current log.
-                (entries, first_generation) = (Vec::new(), None);
+                entries = Vec::new();
+                first_generation = None;
                 continue;
             }
             if records.is_empty() {

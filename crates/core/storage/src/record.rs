@@ -70,7 +70,8 @@ impl Record {
         if record.index != index {
             return Err(RecordError::Index(record.index));
         }
-        let (entry_len, previous) = (record.entry.len(), record.previous);
+        let entry_len = record.entry.len();
+        let previous = record.previous;
         Ok(Self {
             framed,
             entry_len,

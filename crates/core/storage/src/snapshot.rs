@@ -403,7 +403,8 @@ impl SnapshotWriter {
 
     /// Makes the content durable. Publishing the snapshot needs no further disk space.
     pub async fn complete(mut self) -> Result<CompleteSnapshot, SnapshotError> {
-        let (name, writer) = (self.name, self.take()?);
+        let name = self.name;
+        let writer = self.take()?;
         let snapshot = SnapshotFile {
             name,
             chunks: writer.chunks(),

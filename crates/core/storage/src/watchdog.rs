@@ -23,7 +23,8 @@ pub struct Watchdog {
 impl Watchdog {
     /// Watches the writer of `log`.
     pub fn new(log: Log, clock: Arc<dyn Clock>) -> Self {
-        let (seen, seen_at) = (log.progress(), clock.now());
+        let seen = log.progress();
+        let seen_at = clock.now();
         Self {
             log,
             clock,
@@ -35,9 +36,11 @@ impl Watchdog {
     /// Checks the progress once. After [`STALL_MAX`] without progress the log fails permanently, which is reported here
     /// and to its `on_fatal` hook.
     pub fn check(&mut self) -> Result<(), FatalError> {
-        let (progress, now) = (self.log.progress(), self.clock.now());
+        let progress = self.log.progress();
+        let now = self.clock.now();
         if !progress.busy || progress != self.seen {
-            (self.seen, self.seen_at) = (progress, now);
+            self.seen = progress;
+            self.seen_at = now;
             return Ok(());
         }
         let stalled = now.saturating_sub(self.seen_at);

@@ -184,7 +184,8 @@ impl Writer {
         let time = self.clock.now().saturating_sub(started) + self.shared.engine.sync_time();
         self.watermark.note_sync(time);
         let progress = &mut self.shared.lock().progress;
-        (progress.finished, progress.last_sync) = (progress.finished + 1, time);
+        progress.finished += 1;
+        progress.last_sync = time;
         Ok(time)
     }
 

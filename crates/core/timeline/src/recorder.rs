@@ -102,7 +102,8 @@ impl Recorder {
     fn record_batch(&self) {
         let _recording = self.recording.lock();
         let mut queue = self.queue.lock();
-        let (items, skipped) = (mem::take(&mut queue.items), queue.skipped.take());
+        let items = mem::take(&mut queue.items);
+        let skipped = queue.skipped.take();
         queue.bytes = 0;
         drop(queue);
         for item in items {
@@ -140,7 +141,8 @@ impl Recorder {
     }
 
     fn enqueue(&self, queue: &mut Queue, entry: AppliedEntry) {
-        let (cost, is_replayed) = (cost(&entry), !queue.has_caught_up);
+        let cost = cost(&entry);
+        let is_replayed = !queue.has_caught_up;
         // An entry with unlisted changes can have an event for each instance.
         if cost > ORDINARY_BYTES_MAX || !entry.changes.anew.is_empty() {
             let entry = Box::new(entry);
@@ -177,7 +179,8 @@ impl EntryObserver for Recorder {
             omit_instances(&mut entry);
         }
         self.enqueue(&mut queue, entry);
-        let (after, has_caught_up) = (queue.bytes, queue.has_caught_up);
+        let after = queue.bytes;
+        let has_caught_up = queue.has_caught_up;
         drop(queue);
         if after >= QUEUE_BYTES_MAX / 2 && !has_caught_up {
             self.record_batch();
@@ -217,10 +220,13 @@ fn omit_instances(entry: &mut AppliedEntry) {
     changes
         .anew
         .extend(services.into_iter().map(WatchScope::Service).map(Resync::Scope));
-    (entry.states, entry.has_unlisted_events, entry.disabling) = (None, false, Vec::new());
+    entry.states = None;
+    entry.has_unlisted_events = false;
+    entry.disabling = Vec::new();
     entry.node_causes.clear();
     if entry.keys.is_empty() && matches!(entry.command, Some(Command::Batch { .. } | Command::Atomic(_))) {
-        (entry.command, entry.command_len) = (None, 0);
+        entry.command = None;
+        entry.command_len = 0;
     }
 }
 

@@ -324,7 +324,8 @@ impl Store {
     }
 
     pub(crate) fn is_failing(&self) -> bool {
-        let (now, disk) = (self.0.clock.now(), self.0.disk.lock());
+        let now = self.0.clock.now();
+        let disk = self.0.disk.lock();
         let has_failed = |(at, is_ok): (Duration, bool)| !is_ok || now > at + STALL;
         now < disk.paused_until || disk.last_round.map_or(disk.is_ready, has_failed)
     }

@@ -52,7 +52,8 @@ impl InFlight {
 
     /// A snapshot that several watchers share counts once.
     fn size(&self, is_counted: impl Fn(&StateSnapshot, &ReadableServices) -> bool) -> usize {
-        let (all, mut seen) = (self.snapshots.values(), HashSet::new());
+        let all = self.snapshots.values();
+        let mut seen = HashSet::new();
         let counted = all.filter(|(it, _, group)| is_counted(it, group) && seen.insert(Arc::as_ptr(it)));
         counted.map(|(snapshot, ..)| snapshot.size()).sum()
     }

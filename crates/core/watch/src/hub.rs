@@ -205,7 +205,8 @@ impl Hub {
 
     /// Follows the changes of `namespaces`, for an index of this member. The first change is a replacement.
     pub fn follow(&self, namespaces: Vec<NamespaceName>) -> Arc<Follower> {
-        let (follower, mut core) = (Follower::new(namespaces, self.shared.limits), self.core());
+        let follower = Follower::new(namespaces, self.shared.limits);
+        let mut core = self.core();
         core.followers.retain(|it| it.strong_count() > 0);
         core.followers.push(Arc::downgrade(&follower));
         follower
@@ -358,7 +359,8 @@ impl Hub {
     /// Ends a subscription. The client may continue to use its state. The hub records it for a while, like a
     /// disconnected session.
     pub(crate) fn refuse(&self, subscription: &Arc<Subscription>) {
-        let (now, session) = (self.shared.clock.now(), subscription.session());
+        let now = self.shared.clock.now();
+        let session = subscription.session();
         let mut core = self.core();
         core.remove(subscription);
         let client = (&session.watcher, session.readable());

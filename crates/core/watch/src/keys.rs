@@ -105,7 +105,8 @@ impl KeyWatches {
         let affected = self.index.matching(changes.iter().map(KeyVersion::key));
         let woken = affected.len() + self.waiters.wake_for_keys(revision, &changes);
         let history = &mut self.history;
-        (history.epoch, history.processed) = (epoch, revision);
+        history.epoch = epoch;
+        history.processed = revision;
         history.len += key_changes_len(&changes);
         history.batches.push_back((revision, changes));
         while history.len > history.len_max
@@ -132,7 +133,8 @@ impl KeyWatches {
 
     /// Records that all changes up to a revision have been added.
     pub(crate) fn advance(&mut self, epoch: Epoch, reached: Revision, now: Duration) {
-        (self.history.epoch, self.history.processed) = (epoch, reached);
+        self.history.epoch = epoch;
+        self.history.processed = reached;
         if now.saturating_sub(self.checked_at) >= STALLED_AFTER / 4 {
             self.reset_stalled(now);
         }
@@ -142,7 +144,9 @@ impl KeyWatches {
     pub(crate) fn reset_all(&mut self, revision: Revision, reason: ResetReason) {
         let history = &mut self.history;
         history.batches.clear();
-        (history.floor, history.processed, history.len) = (revision, revision, 0);
+        history.floor = revision;
+        history.processed = revision;
+        history.len = 0;
         for watcher in self.watchers.values_mut() {
             watcher.reset(reason);
         }
@@ -239,7 +243,8 @@ impl KeyWatches {
 
     /// The streams cannot do this: a stream that its client does not read is not polled.
     fn reset_stalled(&mut self, now: Duration) {
-        (self.checked_at, self.waiting) = (now, 0);
+        self.checked_at = now;
+        self.waiting = 0;
         for watcher in self.watchers.values_mut() {
             match watcher.waiting() {
                 Some((_, read_at)) if now.saturating_sub(read_at) >= STALLED_AFTER => watcher.reset(ResetReason::Slow),

@@ -120,7 +120,8 @@ impl Proxies {
 
     /// Marks the changes of an entry. Returns the number of wake-ups.
     pub(crate) fn apply(&self, entry: &EntryChanges) -> usize {
-        let (mut table, mut woken) = (self.table(), Vec::new());
+        let mut table = self.table();
+        let mut woken = Vec::new();
         if table.open.is_empty() {
             return 0;
         }

@@ -72,7 +72,8 @@ impl EntryChanges {
     pub(crate) fn new(epoch: Epoch, revision: Revision, changes: Changes) -> Self {
         // Most entries change a single service, and many of them are stored.
         let mut services: Vec<(ServiceKey, Vec<Arc<SharedChange>>)> = Vec::with_capacity(1);
-        let (count, resets) = (count(&changes), Resets::new(changes.anew));
+        let count = count(&changes);
+        let resets = Resets::new(changes.anew);
         let mut len = resets.len();
         for change in changes.instances {
             let key = change.key().service_key();
@@ -215,8 +216,10 @@ impl Ring {
         let index = self.entries.partition_point(|entry| entry.revision < revision);
         let large = self.entries.remove(index)?;
         self.unindex_services(&large);
-        (self.large_changes, self.large_len) = (self.large_changes - large.changes, self.large_len - large.len);
-        (self.changes, self.len) = (self.changes - large.changes, self.len - large.len);
+        self.large_changes -= large.changes;
+        self.large_len -= large.len;
+        self.changes -= large.changes;
+        self.len -= large.len;
         if let Some(guards) = large.with_only(&[]) {
             self.changes += guards.changes;
             self.entries.insert(index, guards);
@@ -242,8 +245,11 @@ impl Ring {
         self.with_guards.clear();
         self.unlisted = Unlisted::default();
         self.large.clear();
-        (self.changes, self.len) = (0, 0);
-        (self.large_changes, self.large_len, self.large_batches_len) = (0, 0, 0);
+        self.changes = 0;
+        self.len = 0;
+        self.large_changes = 0;
+        self.large_len = 0;
+        self.large_batches_len = 0;
     }
 
     /// Returns the entries after `from`, up to `to`, that may have changed something for a watcher. `None` if the history

@@ -140,7 +140,8 @@ impl Topic {
                 break;
             };
             self.counters.topics_len.fetch_sub(oldest.len(), Ordering::Relaxed);
-            (log.complete_after, log.reset_reason) = (oldest.revision, ResetReason::Slow);
+            log.complete_after = oldest.revision;
+            log.reset_reason = ResetReason::Slow;
         }
     }
 
@@ -148,7 +149,8 @@ impl Topic {
     pub(crate) fn reset(&self, floor: Revision, reason: ResetReason) {
         let mut log = self.log();
         self.clear(&mut log);
-        (log.complete_after, log.reset_reason) = (floor, reason);
+        log.complete_after = floor;
+        log.reset_reason = reason;
         wake(log);
     }
 

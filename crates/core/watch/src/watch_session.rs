@@ -183,7 +183,8 @@ impl WatchSession {
             Err(reason) => Some(self.reset(subscription, &progress, reason)),
             Ok(batches) => {
                 if let Some(last) = batches.last() {
-                    (progress.cursor, progress.sent) = (last.revision, last.revision);
+                    progress.cursor = last.revision;
+                    progress.sent = last.revision;
                     let has_more = progress.marker_requested || batches.len() == BATCHES_PER_PULL_MAX;
                     drop(progress);
                     // Newer batches need no wake-up here: a topic adds a batch before it wakes its subscribers.
@@ -221,7 +222,9 @@ impl WatchSession {
             return;
         };
         let mut progress = subscription.progress();
-        (progress.cursor, progress.sent, progress.has_state) = (revision, revision, true);
+        progress.cursor = revision;
+        progress.sent = revision;
+        progress.has_state = true;
         drop(progress);
         subscription.wake();
     }

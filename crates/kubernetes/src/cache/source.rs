@@ -113,7 +113,8 @@ impl<T: Object> Source<T> {
                 Ok(None)
             }
             None => {
-                (self.state, self.lists) = (State::BetweenWatches, 0);
+                self.state = State::BetweenWatches;
+                self.lists = 0;
                 Ok(Some(Event::Confirmed(ends_at)))
             }
         }

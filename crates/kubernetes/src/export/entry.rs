@@ -66,7 +66,8 @@ fn locality(locality: &Locality) -> Option<String> {
 }
 
 fn is_label_value(version: &Version) -> bool {
-    let (text, is_separator) = (version.as_str(), |c: char| matches!(c, '-' | '_' | '.'));
+    let text = version.as_str();
+    let is_separator = |c: char| matches!(c, '-' | '_' | '.');
     text.len() <= 63
         && text.chars().all(|c| c.is_ascii_alphanumeric() || is_separator(c))
         && text.trim_matches(is_separator) == text

@@ -77,10 +77,8 @@ pub(super) fn plan(
     };
     let mut targets = Vec::new();
     if let Some(object) = own.filter(|object| args.purge && !object.metadata.finalizers.is_empty()) {
-        let (kind, finalizers) = (
-            args.export_as.object_kind().name(),
-            object.metadata.finalizers.join(", "),
-        );
+        let kind = args.export_as.object_kind().name();
+        let finalizers = object.metadata.finalizers.join(", ");
         let message = format!("the {kind} remains until its finalizers have finished: {finalizers}");
         plan.skipped.push(Problem::new(Reason::Refused, message));
     }
@@ -119,7 +117,8 @@ pub(super) fn plan(
 
 /// A new or restored cluster has an empty or old catalog, which must not empty the exports by accident.
 fn other_cluster(context: &Context<'_>, object: &ServiceObject) -> Option<Problem> {
-    let (earlier, id) = (object.metadata.annotations.cluster_id.as_ref()?, context.cluster_id);
+    let earlier = object.metadata.annotations.cluster_id.as_ref()?;
+    let id = context.cluster_id;
     if *earlier == id.to_string() || context.args.accept_cluster == Some(id) {
         return None;
     }
@@ -132,7 +131,8 @@ fn other_cluster(context: &Context<'_>, object: &ServiceObject) -> Option<Proble
 
 /// Why the service cannot be exported.
 fn obstacle(context: &Context<'_>, is_foreign: bool) -> Option<Problem> {
-    let (name, kind) = (context.service.as_str(), context.args.export_as.object_kind().name());
+    let name = context.service.as_str();
+    let kind = context.args.export_as.object_kind().name();
     if is_foreign {
         let message = format!("skipped, because a {kind} of this name exists that this sync does not manage");
         return Some(Problem::new(Reason::Foreign, message));

@@ -30,7 +30,8 @@ pub(super) fn assign(
     for (name, number) in targets.iter().flat_map(|target| &target.ports) {
         *counts.entry(name.clone()).or_default().entry(*number).or_default() += 1;
     }
-    let (mut ports, mut holders) = (Vec::new(), BTreeMap::new());
+    let mut ports = Vec::new();
+    let mut holders = BTreeMap::new();
     for port in existing {
         let number = port["port"].as_u64().or(port["number"].as_u64());
         if let Some((name, number)) = port["name"].as_str().zip(number)

@@ -37,7 +37,8 @@ impl Catalog {
 
     /// Sets the revision that a new watch has to reach, with the start of the linearizable read that has returned it.
     pub(super) fn require(&mut self, revision: Revision, read_at: Option<Instant>) {
-        (self.required, self.required_at) = (revision, read_at);
+        self.required = revision;
+        self.required_at = read_at;
     }
 
     pub(super) fn invalidate(&mut self) {

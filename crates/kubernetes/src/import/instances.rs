@@ -46,7 +46,8 @@ pub(super) fn of_slices<'a>(
             }
         }
     }
-    let (mut instances, mut skipped) = (BTreeMap::new(), Vec::new());
+    let mut instances = BTreeMap::new();
+    let mut skipped = Vec::new();
     if !targets.is_empty()
         && slices
             .iter()
@@ -86,7 +87,8 @@ pub(super) fn first_of_several_ports(slices: &[Rc<Slice>]) -> Option<&str> {
     let names = ports
         .map(|port| port.name.as_str())
         .filter(|name| !["health-check", "no-port"].contains(name));
-    let (first, last) = (names.clone().min()?, names.max()?);
+    let first = names.clone().min()?;
+    let last = names.max()?;
     (first != last).then_some(first)
 }
 

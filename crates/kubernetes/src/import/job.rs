@@ -116,7 +116,8 @@ impl Job {
 
     /// Registers and enables instances.
     async fn publish(&self, plan: Plan, leases: &BTreeMap<Incarnation, LeaseId>, progress: &mut Progress) {
-        let (mut writes, mut unready) = (Vec::new(), Vec::new());
+        let mut writes = Vec::new();
+        let mut unready = Vec::new();
         for registration in plan.registrations {
             let options = RegisterOptions {
                 spec: registration.spec,

@@ -80,9 +80,11 @@ pub(super) fn plan<'a>(
     family: LeaseFamily,
 ) -> Plan {
     let mut plan = Plan::default();
-    let (mut known, mut counts) = (BTreeMap::new(), BTreeMap::<Incarnation, usize>::new());
+    let mut known = BTreeMap::new();
+    let mut counts = BTreeMap::<Incarnation, usize>::new();
     for instance in registered {
-        let (id, lease) = (&instance.key().id, family.lease_of(instance));
+        let id = &instance.key().id;
+        let lease = family.lease_of(instance);
         known.extend(lease);
         plan.has_lapsed |= has_lapsed(instance);
         match (lease, desired.get(id)) {
@@ -132,7 +134,8 @@ impl Plan {
     /// Adds the changes of a registered instance. Returns false if it has to be registered anew instead: a renewal must
     /// not keep an old address, or return an outdated instance to responses.
     fn update(&mut self, instance: &ResolvedInstance, wanted: &Desired, lease: Incarnation) -> bool {
-        let (mut old, new) = (instance.spec().clone().into_parts(), wanted.spec.clone().into_parts());
+        let mut old = instance.spec().clone().into_parts();
+        let new = wanted.spec.clone().into_parts();
         old.holder = Holder::default();
         // The import registers no checks, but Quorate shows the health of a Consul node as one.
         old.checks.clone_from(&new.checks);

@@ -86,7 +86,8 @@ impl Agent {
         let work = async {
             let (sender, catalogs) = watch::channel(catalog);
             let register = async {
-                let (mut address, mut lost) = (host.find_address().await, Vec::new());
+                let mut address = host.find_address().await;
+                let mut lost = Vec::new();
                 let lease = identity.leases_at(&address, ttl, host.log);
                 let prober = host.prober(Trust::from_der(rustls_native_certs::load_native_certs().certs));
                 let registrar = registrar.insert(Registrar::new(&host, Role::Agent, address.clone(), lease, prober));

@@ -82,7 +82,8 @@ pub(crate) fn parse(text: &str, format: Format, origin: Origin<'_>) -> Result<De
             "the file is empty; delete it to deregister its services",
         ));
     }
-    let (mut root, mut definitions) = (root(text, format)?, Definitions::default());
+    let mut root = root(text, format)?;
+    let mut definitions = Definitions::default();
     for fields in root.blocks(&["service", "services"])? {
         let service = service(fields, origin, &mut definitions.notes)?;
         definitions.services.push(service);
@@ -205,10 +206,8 @@ fn attributes(fields: &mut Fields, file: &str, notes: &mut Vec<Problem>) -> Resu
         let address = Address::from_input(text)?;
         address.check_destination().map(|()| address)
     })?;
-    let (port, mut protocol) = (
-        fields.number("port")?.filter(|port| *port > 0),
-        fields.parse("protocol")?,
-    );
+    let port = fields.number("port")?.filter(|port| *port > 0);
+    let mut protocol = fields.parse("protocol")?;
     if port.is_none() {
         notes.push(Problem::at(
             line,
@@ -255,7 +254,8 @@ fn attributes(fields: &mut Fields, file: &str, notes: &mut Vec<Problem>) -> Resu
 /// The field `weight`, or else the weights of Consul, which are 1 by default.
 fn weights(fields: &mut Fields) -> Result<ExactWeights, Problem> {
     let mut weights = fields.merged("weights")?;
-    let (passing, warning) = (weights.number("passing")?, weights.number("warning")?);
+    let passing = weights.number("passing")?;
+    let warning = weights.number("warning")?;
     weights.finish("weights")?;
     let passing = passing.unwrap_or(1);
     let of_consul = ExactWeights::of_consul(passing, warning.unwrap_or(passing.min(1)));
@@ -280,12 +280,14 @@ impl Format {
 
 impl Problem {
     pub(crate) fn at(line: usize, text: impl Into<String>) -> Self {
-        let (line, text) = (Some(line), text.into());
+        let line = Some(line);
+        let text = text.into();
         Self { line, text }
     }
 
     pub(crate) fn of_file(text: impl Into<String>) -> Self {
-        let (line, text) = (None, text.into());
+        let line = None;
+        let text = text.into();
         Self { line, text }
     }
 }

@@ -119,7 +119,8 @@ impl Host {
             return pending().await;
         };
         // At the start of a host, the route to the members may appear after the default route.
-        let (mut has_worked, mut was_present) = (false, true);
+        let mut has_worked = false;
+        let mut was_present = true;
         loop {
             has_worked = has_worked || self.works_from(old).await;
             sleep(if old.is_loopback() {
@@ -128,7 +129,8 @@ impl Host {
                 FOLLOW_INTERVAL
             })
             .await;
-            let (down, is_present) = (without_link().await, has(old));
+            let down = without_link().await;
+            let is_present = has(old);
             if mem::replace(&mut was_present, is_present) && !is_present {
                 (self.log)(&format!(
                     "this host has lost the address {old}, whose leases are not renewed"

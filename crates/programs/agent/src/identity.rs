@@ -51,7 +51,8 @@ impl Identity {
                 .ok()
         };
         let prefix = format!("agent-{}-", hash(self.machine.clone()));
-        let (name, place) = (&self.host_name, hash(address.to_string()));
+        let name = &self.host_name;
+        let place = hash(address.to_string());
         let earlier: Vec<_> = secret::stored(&prefix)
             .filter_map(|(rest, seed, file)| {
                 let (other_place, other_name) = rest.split_once('-')?;

@@ -114,7 +114,9 @@ impl Runner {
         // The first pause differs between checks, which spreads them over the interval.
         let share = u8::try_from(xxh3_64(format!("{check:?}").as_bytes()) % 128).unwrap_or_default();
         let mut pause = interval / 2 + interval * u32::from(share) / 128;
-        let (mut streak, mut is_slow, mut published) = (Streak::default(), false, start);
+        let mut streak = Streak::default();
+        let mut is_slow = false;
+        let mut published = start;
         sleep_until(start).await;
         loop {
             let ((verdict, output), took) = self.run(&check, is_slow).await;

@@ -311,7 +311,8 @@ impl Registrar {
 
     /// Reports the results that have changed.
     async fn report(&mut self, delayed: &BTreeSet<InstanceKey>) -> Result<(), Error> {
-        let (mut writes, mut results) = (Vec::new(), Vec::new());
+        let mut writes = Vec::new();
+        let mut results = Vec::new();
         let is_due =
             |key: &InstanceKey| !delayed.contains(key) || self.refusals.get(key).is_some_and(|it| is_limit(it.reason));
         for (key, record) in self.records.iter().filter(|(key, _)| is_due(key)) {
@@ -326,7 +327,9 @@ impl Registrar {
                 let refused = || refusal.map(|it| (Verdict::Critical, CheckOutput::from_lossy(&it.message)));
                 let result = self.monitors.result(check).or_else(refused);
                 if let Some(result) = result.filter(|it| record.reported.get(&check.name) != Some(it)) {
-                    let (service, id, name) = (key.service.clone(), key.id.clone(), check.name.clone());
+                    let service = key.service.clone();
+                    let id = key.id.clone();
+                    let name = check.name.clone();
                     results.push((name.clone(), result.clone()));
                     writes.push((key.clone(), Write::report_check(service, id, generation, name, result)));
                 }
@@ -380,7 +383,8 @@ impl Registrar {
 
     /// Deregisters the instances without a definition.
     async fn deregister(&mut self) -> Result<(), Error> {
-        let (mut removals, mut unknown) = (Vec::new(), Vec::new());
+        let mut removals = Vec::new();
+        let mut unknown = Vec::new();
         for (key, record) in &self.records {
             match record.registered {
                 _ if self.catalog.services.contains_key(key) || self.refusals.is_delayed(key) => {}

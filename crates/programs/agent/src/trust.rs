@@ -28,7 +28,8 @@ pub(crate) fn verify_opened(path: &Path, opened: &Metadata) -> Result<(), String
 /// Resolves a path as the kernel does, and verifies each directory and link on the way, and the file.
 pub(crate) fn verify(path: &Path) -> Result<Metadata, String> {
     let mut rest = path::absolute(path).map_err(|error| format!("{}: {error}", path.display()))?;
-    let (mut current, mut links) = (PathBuf::from("/"), 0);
+    let mut current = PathBuf::from("/");
+    let mut links = 0;
     loop {
         let mut components = rest.components();
         let Some(component) = components.next() else {

@@ -82,7 +82,8 @@ impl Wrapper {
     /// Registers the instance when the command is ready, and keeps it registered. Never returns.
     pub async fn keep_registered(&mut self) {
         let host = self.host.clone();
-        let (mut address, mut lost) = (host.find_address().await, Vec::new());
+        let mut address = host.find_address().await;
+        let mut lost = Vec::new();
         loop {
             address = tokio::select! {
                 () = Box::pin(self.keep_registered_at(address.clone())) => return,
@@ -122,7 +123,8 @@ impl Wrapper {
         let (Some(registrar), key) = (&self.registrar, &self.options.key) else {
             return false;
         };
-        let (client, draining) = (&self.host.client, Availability::Draining);
+        let client = &self.host.client;
+        let draining = Availability::Draining;
         // Without the barrier first, whose timeout would also apply to a member that hangs.
         let write = async {
             let generation = registrar.generation(key).await?;
@@ -185,7 +187,8 @@ impl Wrapper {
     }
 
     async fn drain_if_enabled(&self, registrar: &Registrar) -> Result<(), Error> {
-        let (client, key) = (&self.host.client, &self.options.key);
+        let client = &self.host.client;
+        let key = &self.options.key;
         let instance = client.get_instance(&key.service, &key.id).await?.value;
         if registrar.is_own(&instance) && instance.availability() == Availability::Enabled {
             let generation = Some(instance.generation());
@@ -240,7 +243,8 @@ impl Wrapper {
     }
 
     async fn wait_until_ready(&self, prober: &ProbeClient, target: &Endpoint) {
-        let (started, mut is_reported) = (Instant::now(), false);
+        let started = Instant::now();
+        let mut is_reported = false;
         let mut moved = self.registrar.as_ref();
         loop {
             // No guard may keep the lost address. The next grant withdraws this report.

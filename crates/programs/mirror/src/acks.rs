@@ -138,7 +138,9 @@ impl<C, R: Clone> Acks<C, R> {
             (Barrier::Failed, _) => (service.revision, service.later) = (None, None),
             // Only the hold protects a later write whose marker is acknowledged.
             (Barrier::Propagated, Some(later)) if service.is_held && later <= self.acknowledged => {
-                (service.oldest, service.revision, service.later) = (later, None, None);
+                service.oldest = later;
+                service.revision = None;
+                service.later = None;
             }
             (Barrier::Propagated, later) => {
                 self.blocking.remove(&(service.oldest, name.clone()));

@@ -252,7 +252,8 @@ impl Claim {
             Link::Quorate(_) => LAPSE_TIME,
             Link::Consul(..) => CONSUL_LAPSE_TIME,
         };
-        let (name, started) = (&self.options.origin.name, Instant::now());
+        let name = &self.options.origin.name;
+        let started = Instant::now();
         while started.elapsed() < limit {
             self.send(ClaimAction::Observe).await?;
             if self.last.get().is_none_or(|it| !it.is_served) {

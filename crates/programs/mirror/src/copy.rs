@@ -93,7 +93,8 @@ impl Format {
 
 /// States a warning and a large weight in the metadata, and drops the endpoints of the checks at the source.
 fn with_traffic(copy: &InstanceSpec, weights: ExactWeights, health: Health) -> Result<InstanceSpec, InvalidValue> {
-    let (mut parts, large) = (copy.clone().into_parts(), weights.to_string());
+    let mut parts = copy.clone().into_parts();
+    let large = weights.to_string();
     let stated = [
         (weights.passing >= u16::MAX.into()).then_some((WEIGHTS_KEY, large.as_str())),
         (health == Health::Warning).then_some((HEALTH_KEY, health.as_str())),

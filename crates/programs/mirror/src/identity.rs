@@ -50,7 +50,8 @@ pub(crate) async fn read(
         }
         // Consul has no cluster id, its servers change, and many datacenters have the default name.
         Registry::Consul(options) => {
-            let (api, name) = (Api::new(target, options)?, format!("quorate-{origin}"));
+            let api = Api::new(target, options)?;
+            let name = format!("quorate-{origin}");
             let path = format!("/v1/catalog/nodes?filter=Node%3D%3D%22{name}%22");
             let (_, nodes) = Box::pin(api.get::<Vec<Node>>(&path, None))
                 .await

@@ -35,7 +35,9 @@ pub async fn run(
     listen: Option<SocketAddr>,
     stop: impl Future<Output = ()>,
 ) -> Result<(), Error> {
-    let (source, target, options) = (Rc::new(source), Rc::new(target), Rc::new(options));
+    let source = Rc::new(source);
+    let target = Rc::new(target);
+    let options = Rc::new(options);
     let statuses: Vec<_> = options.namespaces.iter().cloned().map(Status::new).collect();
     let listener = match listen {
         Some(address) => Some(listener::bind(address, &options).await?),
@@ -65,7 +67,9 @@ pub async fn run(
 /// Removes all copies of the origin from the target, and the node of a reader from the source. Fails if a mirror still
 /// renews the copies.
 pub async fn remove(source: Option<Side>, target: Side, options: Options) -> Result<(), Error> {
-    let (source, side, options) = (source.map(Rc::new), Rc::new(target), Rc::new(options));
+    let source = source.map(Rc::new);
+    let side = Rc::new(target);
+    let options = Rc::new(options);
     for namespace in &options.namespaces {
         // An observer does not use its source.
         let claim = Claim::new(&side, &side, &options, namespace)?;

@@ -155,7 +155,8 @@ fn metrics(origin: &OriginName, statuses: &[Status]) -> String {
     for (name, kind, help, value) in METRICS {
         let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}");
         for status in statuses {
-            let (namespace, value) = (&status.namespace, value(status));
+            let namespace = &status.namespace;
+            let value = value(status);
             let _ = writeln!(text, "{name}{{origin=\"{origin}\",namespace=\"{namespace}\"}} {value}");
         }
     }

@@ -149,7 +149,8 @@ impl<'a> Supervisor<'a> {
     /// Hands the claim to a spare, and ends the subscriptions at the source.
     pub(crate) async fn stop(mut self) {
         self.retire_worker();
-        let (claim, started) = (&self.context.claim, Instant::now());
+        let claim = &self.context.claim;
+        let started = Instant::now();
         if claim.last.get().is_some_and(|it| it.role == ClaimRole::Holder) {
             // After a failure, the claim lapses.
             drop(timeout(POLL_INTERVAL, claim.send(ClaimAction::Release)).await);
@@ -193,7 +194,8 @@ impl<'a> Context<'a> {
             // The list is complete before the watch starts, so that the memory never holds both catalogs.
             let listing = target.prepare().await?;
             self.check_distinct(source_id, listing.header.as_ref().map(|it| it.cluster_id))?;
-            let (options, slots) = (Rc::clone(options), Rc::clone(&self.slots));
+            let options = Rc::clone(options);
+            let slots = Rc::clone(&self.slots);
             Box::pin(self.identify_target()).await?;
             let node = ReaderNode::new(from, namespace, &self.identity)?;
             if let Some(node) = &node {
@@ -225,7 +227,8 @@ impl<'a> Context<'a> {
         let Some(id) = target.filter(|id| Some(*id) == source) else {
             return Ok(());
         };
-        let (from, to) = (&self.claim.from.name, &self.claim.to.name);
+        let from = &self.claim.from.name;
+        let to = &self.claim.to.name;
         let message = format!("{from} and {to} are the same cluster, {id}; correct one of the addresses");
         Err(Error::new(ErrorKind::Failed, message))
     }
@@ -274,7 +277,8 @@ impl<'a> Context<'a> {
 
     /// Returns when the claim is lost or released. A worker that falls behind lets it lapse, so that a spare can try.
     async fn hold(&self) {
-        let (started, mut has_been_current) = (Instant::now(), false);
+        let started = Instant::now();
+        let mut has_been_current = false;
         while !self.claim.is_lost() {
             sleep(POLL_INTERVAL).await;
             let is_current = self.status.is_current.get();
@@ -349,7 +353,8 @@ impl<'a> Context<'a> {
 
     fn log(&self, id: &'static str, text: &str) {
         if self.logged.replace(id) != id {
-            let (options, namespace) = (&self.claim.options, &self.status.namespace);
+            let options = &self.claim.options;
+            let namespace = &self.status.namespace;
             (options.log)(&format!("mirror {} in {namespace}: {text}", options.origin.name).replace('\n', " "));
         }
     }

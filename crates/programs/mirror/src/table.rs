@@ -141,7 +141,8 @@ impl Table {
         let entry = self.entries.entry(key.clone()).or_default();
         self.has_gained |= entry.desired.is_none() && desired.is_some();
         if entry.desired.as_ref().map(|it| it.hash) != desired.as_ref().map(|it| it.hash) {
-            (entry.desired, entry.is_refused) = (desired, false);
+            entry.desired = desired;
+            entry.is_refused = false;
         }
         self.reconcile(key);
     }
@@ -257,7 +258,8 @@ impl Table {
     /// Returns all necessary changes, with outdated copies first, then the other puts of their services, and else
     /// with puts before removals. Each needs a call of [`finish`](Self::finish).
     pub(crate) fn take_changes(&mut self) -> Vec<Change> {
-        let (mut changes, mut repaired) = (Vec::new(), BTreeSet::new());
+        let mut changes = Vec::new();
+        let mut repaired = BTreeSet::new();
         for key in mem::take(&mut self.dirty) {
             if let Some(entry) = self.entries.get_mut(&key)
                 && entry.needs_write()
@@ -274,7 +276,8 @@ impl Table {
             }
         }
         changes.sort_by_cached_key(|change| {
-            let (is_put, is_repaired) = (change.desired.is_some(), repaired.contains(&change.key.0));
+            let is_put = change.desired.is_some();
+            let is_repaired = repaired.contains(&change.key.0);
             let is_outdated = is_repaired && self.entries[&change.key].is_outdated;
             match (is_outdated, is_put) {
                 (true, false) => 0_u8,
@@ -335,7 +338,8 @@ impl Table {
         let is_repair = self.written_during_list.is_some();
         let written = self.written_during_list.take().unwrap_or_default();
         let Some(mut listed) = listed else { return 0 };
-        let (mut changed, mut repairs) = (Vec::new(), 0);
+        let mut changed = Vec::new();
+        let mut repairs = 0;
         for (key, entry) in &mut self.entries {
             let stored = listed.remove(key).map_or(Stored::Absent, Stored::Hash);
             if entry.stored != Stored::Unknown && entry.stored != stored && !written.contains(key) {
@@ -348,7 +352,8 @@ impl Table {
         let is_stopped = !self.withheld.is_empty();
         for (key, hash) in listed.into_iter().filter(|(key, _)| !written.contains(key)) {
             let entry = self.entries.entry(key.clone()).or_default();
-            (entry.stored, entry.is_outdated) = (Stored::Hash(hash), is_repair);
+            entry.stored = Stored::Hash(hash);
+            entry.is_outdated = is_repair;
             if is_stopped && !self.uncopied.contains(&key) {
                 self.withheld.insert(key.clone());
             } else {
@@ -407,7 +412,8 @@ impl Table {
     /// Whether the target can have had this number of copies at some time during the last `writes` changes. Its cost
     /// depends on the size of the catalog.
     pub(crate) fn may_store(&self, count: usize, writes: usize) -> bool {
-        let (mut least, mut most) = (0, 0);
+        let mut least = 0;
+        let mut most = 0;
         for entry in self.entries.values() {
             least += usize::from(matches!(entry.stored, Stored::Hash(_)));
             most += usize::from(entry.stored != Stored::Absent);

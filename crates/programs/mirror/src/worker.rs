@@ -145,7 +145,8 @@ impl Schedule {
         let pause = self.pause;
         *self = Self::after(if error.is_some() { pause } else { interval });
         if error.is_some() {
-            (self.pause, self.error) = (PAUSE_MAX.min(2 * pause), error);
+            self.pause = PAUSE_MAX.min(2 * pause);
+            self.error = error;
             status.failures.update(|count| count + 1);
         }
     }
@@ -270,7 +271,8 @@ impl<'a> Worker<'a> {
 
     fn add_marker(&mut self, fresh_at: Option<Instant>, checkpoint: Option<Checkpoint>) {
         if let Some(at) = fresh_at {
-            (self.heard_at, self.source_error) = (at, None);
+            self.heard_at = at;
+            self.source_error = None;
         }
         if self.table.withheld() > 0 {
             return;
@@ -290,7 +292,8 @@ impl<'a> Worker<'a> {
         if !self.has_compared || !self.table.is_dirty() || !self.write.start() {
             return;
         }
-        let (target, changes) = (Rc::clone(&self.target), self.table.take_changes());
+        let target = Rc::clone(&self.target);
+        let changes = self.table.take_changes();
         target.set_interrupted(false);
         let job = async move {
             let written = target.write(&changes).await;
@@ -331,10 +334,12 @@ impl<'a> Worker<'a> {
         self.relay_checkpoint();
         let Some(newest) = &self.header else { return };
         while let Some((service, header)) = self.acks.start_barrier(newest) {
-            let (target, slots) = (Rc::clone(&self.target), Rc::clone(&self.slots));
+            let target = Rc::clone(&self.target);
+            let slots = Rc::clone(&self.slots);
             let is_optional = self.optional.contains(&service);
             let job = async move {
-                let (slot, started) = (slots.acquire().await, Instant::now());
+                let slot = slots.acquire().await;
+                let started = Instant::now();
                 let result = target.has_propagated(&service, &header, is_optional).await;
                 drop(slot);
                 if !matches!(result, Ok(true)) {

@@ -74,7 +74,8 @@ fn redact(check: &mut pb::Check) {
 
 /// Parses the health checks of an instance and their states.
 pub(crate) fn check_states(messages: Vec<pb::CheckState>) -> Result<(Checks, Box<[CheckState]>), InvalidField> {
-    let (mut checks, mut states) = (Vec::new(), Vec::new());
+    let mut checks = Vec::new();
+    let mut states = Vec::new();
     for (index, message) in messages.into_iter().take(limits::CHECKS_MAX + 1).enumerate() {
         let parsed = check_state(message);
         let (check, health, output) =
@@ -98,7 +99,8 @@ pub(crate) fn verdict(number: i32) -> Result<Verdict, InvalidField> {
 
 impl From<&Check> for pb::Check {
     fn from(check: &Check) -> Self {
-        let (pace, vantage) = (check.pace.parts(), check.vantage);
+        let pace = check.pace.parts();
+        let vantage = check.vantage;
         Self {
             name: check.name.to_string(),
             endpoint: check.endpoint.get().into(),

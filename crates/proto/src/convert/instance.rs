@@ -151,7 +151,8 @@ pub(crate) fn holder(owner: String, incarnation: u64) -> Result<Holder, InvalidF
 /// Checks that the health follows from the checks. A newer member may report an instance as critical for a reason that
 /// this version does not support; it must not be shown as passing.
 fn check_health(instance: &Instance, number: i32) -> Result<(), InvalidField> {
-    let (reported, derived) = (convert::health(number)?, instance.health());
+    let reported = convert::health(number)?;
+    let derived = instance.health();
     if reported == derived {
         return Ok(());
     }

@@ -82,7 +82,8 @@ pub fn key_version(namespace: &NamespaceName, message: pb::KeyEntry) -> Result<K
         return Ok(KeyVersion::Deleted(Arc::new(Deletion { key, stamp })));
     }
     let mut entry = KeyEntry::new(key, Value::new(message.value).field("value")?, stamp);
-    (entry.flags, entry.create_revision) = (message.flags, Revision::new(message.create_revision));
+    entry.flags = message.flags;
+    entry.create_revision = Revision::new(message.create_revision);
     entry.holder = message.holder.as_ref().map(key_holder).transpose()?;
     Ok(KeyVersion::Put(Arc::new(entry)))
 }

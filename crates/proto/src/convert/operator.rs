@@ -93,7 +93,9 @@ fn subject_to_wire(kind: &str, subject: String) -> Option<parts::Target> {
 
 /// The page token for a target, unique within its namespace.
 pub fn override_target_to_token(target: &AnyOverrideTarget) -> String {
-    let (service, kind, subject) = (optional_to_wire(target.service()), kind_name(target), target.subject());
+    let service = optional_to_wire(target.service());
+    let kind = kind_name(target);
+    let subject = target.subject();
     format!("{service}{TOKEN_SEPARATOR}{kind}{TOKEN_SEPARATOR}{subject}")
 }
 

@@ -93,7 +93,8 @@ fn show_as_check(impairment: Impairment, instance: &Instance, message: &mut pb::
     message.traffic.get_or_insert_default().checks = message.checks.iter().chain([&added]).cloned().collect();
     let own_health = worst_of(instance.check_states().iter().map(|state| state.health));
     if let Some(last) = message.checks.last_mut().filter(|_| own_health != instance.health()) {
-        (last.health, last.output) = (added.health, added.output);
+        last.health = added.health;
+        last.output = added.output;
     }
 }
 

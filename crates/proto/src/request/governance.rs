@@ -35,10 +35,8 @@ impl TryFrom<pb::ListCallersRequest> for ListCallers {
     type Error = InvalidField;
 
     fn try_from(message: pb::ListCallersRequest) -> Result<Self, InvalidField> {
-        let (service, version) = (
-            optional("service", message.service)?,
-            optional("version", message.version)?,
-        );
+        let service = optional("service", message.service)?;
+        let version = optional("version", message.version)?;
         if service.is_none() && version.is_some() {
             return Err(InvalidField::missing("service", "the service that has the version"));
         }

@@ -301,7 +301,9 @@ impl TryFrom<pb::PutKeyRequest> for WriteKeys {
     type Error = InvalidField;
 
     fn try_from(message: pb::PutKeyRequest) -> Result<Self, InvalidField> {
-        let (key, value, flags) = (message.key, message.value, message.flags);
+        let key = message.key;
+        let value = message.value;
+        let flags = message.flags;
         let rest = rest!(message: namespace, force, comment, request_key, propagate);
         let write = Self::single(WireOperation::Put(wire::Put { key, value, flags }), rest)?;
         write.require(message.if_revision, message.if_exists, message.token)
@@ -312,7 +314,9 @@ impl TryFrom<pb::DeleteKeyRequest> for WriteKeys {
     type Error = InvalidField;
 
     fn try_from(message: pb::DeleteKeyRequest) -> Result<Self, InvalidField> {
-        let (key, prefix, any_prefix) = (message.key, None, false);
+        let key = message.key;
+        let prefix = None;
+        let any_prefix = false;
         let rest = rest!(message: namespace, force, comment, request_key, propagate, undoable);
         let write = Self::single(
             WireOperation::Delete(wire::Range {
@@ -330,7 +334,9 @@ impl TryFrom<pb::DeletePrefixRequest> for WriteKeys {
     type Error = InvalidField;
 
     fn try_from(message: pb::DeletePrefixRequest) -> Result<Self, InvalidField> {
-        let (key, prefix, any_prefix) = (String::new(), Some(message.prefix), message.any_prefix);
+        let key = String::new();
+        let prefix = Some(message.prefix);
+        let any_prefix = message.any_prefix;
         let rest = rest!(message: namespace, comment, request_key, propagate, undoable);
         Self::single(
             WireOperation::Delete(wire::Range {
@@ -347,7 +353,10 @@ impl TryFrom<pb::RollbackRequest> for WriteKeys {
     type Error = InvalidField;
 
     fn try_from(message: pb::RollbackRequest) -> Result<Self, InvalidField> {
-        let (key, prefix, revision, any_prefix) = (message.key, message.prefix, message.revision, message.any_prefix);
+        let key = message.key;
+        let prefix = message.prefix;
+        let revision = message.revision;
+        let any_prefix = message.any_prefix;
         let rest = rest!(message: namespace, comment, request_key, propagate, undoable);
         Self::single(
             WireOperation::Rollback(wire::RollbackTo {
@@ -365,7 +374,9 @@ impl TryFrom<pb::PurgeRequest> for WriteKeys {
     type Error = InvalidField;
 
     fn try_from(message: pb::PurgeRequest) -> Result<Self, InvalidField> {
-        let (key, prefix, any_prefix) = (message.key, message.prefix, message.any_prefix);
+        let key = message.key;
+        let prefix = message.prefix;
+        let any_prefix = message.any_prefix;
         let rest = rest!(message: namespace, request_key);
         Self::single(
             WireOperation::Purge(wire::Range {
@@ -382,7 +393,10 @@ impl TryFrom<pb::ReleaseLockRequest> for WriteKeys {
     type Error = InvalidField;
 
     fn try_from(message: pb::ReleaseLockRequest) -> Result<Self, InvalidField> {
-        let (key, token, force, lease_id) = (message.key, message.token, message.force, message.lease_id);
+        let key = message.key;
+        let token = message.token;
+        let force = message.force;
+        let lease_id = message.lease_id;
         let rest = rest!(message: namespace, request_key);
         Self::single(
             WireOperation::Release(wire::Release {

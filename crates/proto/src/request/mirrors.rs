@@ -80,7 +80,8 @@ impl TryFrom<pb::WriteCopiesRequest> for WriteCopies {
     type Error = InvalidField;
 
     fn try_from(message: pb::WriteCopiesRequest) -> Result<Self, InvalidField> {
-        let (count_max, len_max) = (limits::COPIES_PER_WRITE_MAX, limits::COPIES_WRITE_LEN_MAX);
+        let count_max = limits::COPIES_PER_WRITE_MAX;
+        let len_max = limits::COPIES_WRITE_LEN_MAX;
         let too_many = || {
             let problem =
                 format!("there are more than {count_max}, or more than {len_max} bytes; send several requests");
@@ -105,7 +106,8 @@ impl TryFrom<pb::WriteCopiesRequest> for WriteCopies {
 }
 
 fn change(message: pb::CopyChange) -> Result<CopyChange, InvalidField> {
-    let (service, id) = (text("service", message.service)?, text("id", message.id)?);
+    let service = text("service", message.service)?;
+    let id = text("id", message.id)?;
     let Some(properties) = message.properties else {
         return Ok(CopyChange::remove(service, id));
     };

@@ -79,7 +79,8 @@ impl TryFrom<u64> for ProgressInterval {
     type Error = InvalidValue;
 
     fn try_from(ms: u64) -> Result<Self, InvalidValue> {
-        let (min, max) = (limits::PROGRESS_MS_MIN, limits::PROGRESS_MS_MAX);
+        let min = limits::PROGRESS_MS_MIN;
+        let max = limits::PROGRESS_MS_MAX;
         if (min..=max).contains(&ms) {
             return Ok(Self(ms));
         }

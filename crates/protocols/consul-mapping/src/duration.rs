@@ -25,7 +25,8 @@ pub fn parse(text: &str) -> Option<Duration> {
     if unsigned == "0" {
         return Some(Duration::ZERO);
     }
-    let (mut rest, mut seconds) = (unsigned, 0.0);
+    let mut rest = unsigned;
+    let mut seconds = 0.0;
     while !rest.is_empty() {
         let len = rest.find(|c: char| !c.is_ascii_digit() && c != '.')?;
         let (number, unit) = rest.split_at(len);

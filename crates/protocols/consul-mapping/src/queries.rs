@@ -109,7 +109,8 @@ impl Query {
 
     /// The key of the service, if a service can have its name.
     pub fn service_key(&self) -> Option<ServiceKey> {
-        let (namespace, service) = (SERVICES.clone(), names::encode(&self.service, false).parse().ok()?);
+        let namespace = SERVICES.clone();
+        let service = names::encode(&self.service, false).parse().ok()?;
         Some(ServiceKey { namespace, service })
     }
 

@@ -54,9 +54,12 @@ pub fn to_spec(
             tag_order,
             ..attributes.clone()
         };
-        let (text, max) = (attributes.to_text(), limits::LARGE_METADATA_VALUE_LEN_MAX);
+        let text = attributes.to_text();
+        let max = limits::LARGE_METADATA_VALUE_LEN_MAX;
         if text.len() > max {
-            let (len, count, each) = (text.len(), limits::LARGE_TAGS_MAX, limits::LARGE_TAG_LEN_MAX);
+            let len = text.len();
+            let count = limits::LARGE_TAGS_MAX;
+            let each = limits::LARGE_TAG_LEN_MAX;
             let problem = format!(
                 "{len} bytes of {KEY} are over the limit of {max}; use at most {count} different tags of {each} bytes, \
                  or shorten notes and addresses"

@@ -41,7 +41,8 @@ pub(crate) async fn run(shared: &Shared, registry: &Registry) {
 }
 
 async fn perform_due(shared: &Shared, registry: &CallerRegistry) -> Result<(), Error> {
-    let (catalog, now) = (registry.catalog()?, registry.clock().now());
+    let catalog = registry.catalog()?;
+    let now = registry.clock().now();
     let due: Vec<_> = shared
         .index
         .entries()

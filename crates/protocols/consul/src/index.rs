@@ -232,7 +232,8 @@ impl Entries {
         }
         let mut kinds = BTreeSet::new();
         for (before, after) in changes.of_states() {
-            let (is_copy, is_listed) = (after.origin().is_some(), is_listed(before) || is_listed(after));
+            let is_copy = after.origin().is_some();
+            let is_listed = is_listed(before) || is_listed(after);
             if kinds.insert((is_copy, is_listed, before.exact_weights() == after.exact_weights())) {
                 self.apply(Some(before), Some(after), revision, now);
                 continue;
@@ -353,7 +354,8 @@ impl Entries {
             .chain(after)
             .filter(|copy| copy.key().namespace == *SERVICES)
         {
-            let (name, node) = (names::decode(copy.key().service.as_str()), ServiceId::of(copy).node);
+            let name = names::decode(copy.key().service.as_str());
+            let node = ServiceId::of(copy).node;
             self.changes.record(revision, copy.key(), &node);
             let own = [Topic::service(&name), Topic::health(&name), Topic::node(&node)];
             for topic in own.into_iter().chain([Topic::Nodes, Topic::Registrations, Topic::All]) {

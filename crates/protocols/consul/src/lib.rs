@@ -89,12 +89,15 @@ pub fn router(parts: Parts) -> Router {
         random: Mutex::new(parts.random),
         stopping: parts.stopping,
     });
-    let (tasks, registry) = (parts.registry.tasks(), parts.registry.clone());
-    let (following, expiring) = (Arc::clone(&shared), Arc::clone(&shared));
+    let tasks = parts.registry.tasks();
+    let registry = parts.registry.clone();
+    let following = Arc::clone(&shared);
+    let expiring = Arc::clone(&shared);
     tasks.spawn("consul-index", TaskPolicy::Essential, async move {
         following.index.follow().await;
     });
-    let (preparing, preparations) = (Arc::clone(&shared), parts.preparations);
+    let preparing = Arc::clone(&shared);
+    let preparations = parts.preparations;
     tasks.spawn("consul-preparation", TaskPolicy::Essential, async move {
         preparing.index.prepare(preparations).await;
     });

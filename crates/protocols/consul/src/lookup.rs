@@ -105,7 +105,8 @@ pub(crate) fn foreign_ttl_checks(call: &Call, view: &View, id: &str) -> Vec<(Res
 /// Lets a write run again if the index has a check that is newer than its view. The plan would leave the check as it is.
 pub(crate) fn ensure_check_in_view(found: &[ResolvedInstance], id: &str) -> Result<(), Refusal> {
     let has_check = |instance: &ResolvedInstance| {
-        let (service, attributes) = (ServiceId::of(instance), Attributes::of(instance).unwrap_or_default());
+        let service = ServiceId::of(instance);
+        let attributes = Attributes::of(instance).unwrap_or_default();
         let mut names = instance.spec().checks().iter().map(|check| check.name.as_str());
         names.any(|name| checks::id(&service.id, name, &attributes) == id)
     };
@@ -135,7 +136,8 @@ pub(crate) fn check_on(call: &Call, view: &View, node: &str, id: &str) -> Vec<In
 
 /// The same, with the services that have lost the check after the view.
 pub(crate) fn check_on_since(call: &Call, view: &View, node: &str, id: &str) -> Vec<InstanceKey> {
-    let (record, entries) = (record_with_check(view, node, id), call.shared.index.entries());
+    let record = record_with_check(view, node, id);
+    let entries = call.shared.index.entries();
     let services = entries.checks.get_since(view.0.revision(), id, Some(node));
     services.cloned().chain(record).collect()
 }
@@ -168,7 +170,8 @@ fn listed_on(
     node: &str,
     id: Option<&str>,
 ) -> Vec<ResolvedInstance> {
-    let (entries, revision) = (call.shared.index.entries(), view.0.revision());
+    let entries = call.shared.index.entries();
+    let revision = view.0.revision();
     let keys: Vec<_> = table(&entries).get_since(revision, node, id).cloned().collect();
     drop(entries);
     // An instance of another API that has changed its address has a row on both nodes.

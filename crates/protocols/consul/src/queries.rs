@@ -73,7 +73,8 @@ pub(crate) async fn delete(call: Arc<Call>) -> Result<(), Refusal> {
 
 /// Uses a worker, because the validation compiles the regular expression.
 async fn parse_body(call: &Arc<Call>) -> Result<QueryDefinition, Refusal> {
-    let (worker, call) = (call.admitted.worker().await?, Arc::clone(call));
+    let worker = call.admitted.worker().await?;
+    let call = Arc::clone(call);
     Ok(worker.run(move || queries::parse(call.body())?.to_stored()).await??)
 }
 
@@ -116,7 +117,8 @@ pub(crate) async fn get(call: Arc<Call>) -> Result<Response, Refusal> {
     let stored = read.view.0.all_queries().find(name).ok_or_else(not_found)?;
     let query = if queries::has_regexp(stored) {
         let worker = call.admitted.worker().await?;
-        let (stored, name) = (stored.clone(), name.to_owned());
+        let stored = stored.clone();
+        let name = name.to_owned();
         worker.run(move || Query::resolve(&stored, &name)).await??
     } else {
         Query::resolve(stored, name)?
@@ -188,7 +190,8 @@ fn execute(call: &Call, view: &View, query: &Query, mut others: Json) -> Result<
         Some(Ok(limit)) => limit,
         Some(Err(_)) => return Err(Refusal::bad_request("Bad limit: it must be a number of instances")),
     };
-    let (own, keys) = (&*call.shared.datacenter, services(view, query));
+    let own = &*call.shared.datacenter;
+    let keys = services(view, query);
     for key in &keys {
         call.registry().lookups().count_lookup(key, None);
         call.registry().propagation().record_cached(key, Cache::CONSUL);

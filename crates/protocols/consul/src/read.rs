@@ -80,7 +80,8 @@ async fn query_cached(
         }
         let Read { view, header } = wait(call, &topic, shape, options).await?;
         let filtered = reply::filtered_header(is_filtered(call, &view, &topic));
-        let (revision, topic) = (view.0.revision(), visible_topic(call, &view, &topic));
+        let revision = view.0.revision();
+        let topic = visible_topic(call, &view, &topic);
         let changed = call.shared.index.entries().topics.last_change(&topic);
         let body = cache::body(call, view, (&topic, changed), move |call, view, previous| {
             with_filter(call, shape, |filter| render(call, view, filter, previous))
@@ -166,7 +167,8 @@ async fn wait(call: &Arc<Call>, topic: &Topic, shape: &'static Json, options: Re
             return Ok(newest);
         }
     }
-    let (index, topic) = (&call.shared.index, visible_topic(call, &read.view, topic));
+    let index = &call.shared.index;
+    let topic = visible_topic(call, &read.view, topic);
     if options.after == Revision::ZERO || index.entries().topics.last_change(&topic) > options.after {
         return Ok(read);
     }
@@ -174,7 +176,8 @@ async fn wait(call: &Arc<Call>, topic: &Topic, shape: &'static Json, options: Re
     drop(read);
     if call.parameters.has("filter") {
         // An invalid filter fails at once.
-        let (worker, call) = (call.admitted.worker().await?, Arc::clone(call));
+        let worker = call.admitted.worker().await?;
+        let call = Arc::clone(call);
         worker.run(move || call.parameters.filter(shape).map(drop)).await??;
     }
     let changed = async {

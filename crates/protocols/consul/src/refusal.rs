@@ -99,7 +99,8 @@ impl Refusal {
     pub(crate) fn for_lock_holders(mut self, is_query: bool) -> Self {
         let is_passing = self.code.is_server_error() && self.code != StatusCode::NOT_IMPLEMENTED;
         if is_passing || self.code == StatusCode::TOO_MANY_REQUESTS {
-            (self.code, self.is_of_query) = (StatusCode::INTERNAL_SERVER_ERROR, is_query);
+            self.code = StatusCode::INTERNAL_SERVER_ERROR;
+            self.is_of_query = is_query;
         }
         self
     }
@@ -138,7 +139,8 @@ impl Refusal {
 
 impl From<Error> for Refusal {
     fn from(error: Error) -> Self {
-        let (reason, message) = (error.reason(), error.to_string());
+        let reason = error.reason();
+        let message = error.to_string();
         // Clients recognize these words.
         let refusal = if matches!(reason, Reason::NoLeader | Reason::NoQuorum) {
             Self::internal("No cluster leader")

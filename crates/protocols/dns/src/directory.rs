@@ -105,7 +105,8 @@ impl Index {
             it.readable != *catalog.readable() || it.revision < catalog.revision() && has_expired()
         });
         let created = created.get_or_insert_with(|| {
-            let (started, source) = (Instant::now(), catalog.clone());
+            let started = Instant::now();
+            let source = catalog.clone();
             let creating = spawn_blocking(move || {
                 let names = Arc::new(create(&source));
                 (names, Instant::now() + AGE_MAX.min(started.elapsed() * AGE_FACTOR))
@@ -134,7 +135,8 @@ fn services(catalog: &ReadableCatalog) -> Names {
 }
 
 fn nodes(catalog: &ReadableCatalog) -> Names {
-    let (mut all, records) = (Names::new(), attributes::records());
+    let mut all = Names::new();
+    let records = attributes::records();
     for key in catalog.services(&SERVICES).chain([&records]) {
         // The address of a copy's node is unknown.
         for instance in catalog.instances(key).iter().filter(|it| it.origin().is_none()) {

@@ -174,13 +174,16 @@ impl Hosts {
     /// Starts the lookups of those names of a service that have no recent result. Known names wait until its earlier
     /// lookups have ended, so that repeated queries do not enlarge its share. Slow names form a batch of their own.
     pub(crate) fn refresh_for(&self, team: impl FnOnce() -> Team, wanted: &[String]) {
-        let (mut names, now) = (self.names(), Instant::now());
-        let (team, mut of_team) = (LazyCell::new(team), 0);
+        let mut names = self.names();
+        let now = Instant::now();
+        let team = LazyCell::new(team);
+        let mut of_team = 0;
         if names.len() + wanted.len() > NAMES_MAX {
             names.retain(|_, host| host.is_pending() || (host.result.borrow().is_some() && host.is_used(now)));
             of_team = names.values().filter(|host| host.team == *team).count();
         }
-        let (mut is_busy, mut batches) = ([false; 2], [Vec::new(), Vec::new()]);
+        let mut is_busy = [false; 2];
+        let mut batches = [Vec::new(), Vec::new()];
         for host in wanted.iter().filter_map(|name| names.get(name)) {
             is_busy[host.batch()] |= host.is_pending();
         }
@@ -226,7 +229,8 @@ impl Hosts {
         let Ok(_place) = self.waiting.try_acquire() else {
             return;
         };
-        let (end, _wait) = (Instant::now() + WAIT_MAX, crate::remote_waits::begin());
+        let end = Instant::now() + WAIT_MAX;
+        let _wait = crate::remote_waits::begin();
         for name in wanted {
             let pending = self.names().get(name).and_then(|host| {
                 let is_usable = host.is_newer(OUTDATED_AGE, Instant::now());
@@ -291,12 +295,15 @@ impl HostLookups {
     {
         let [threads, slow_threads, fast_threads, reserved_threads] =
             &[LOOKUPS_MAX, SLOW_LOOKUPS_MAX, FAST_LOOKUPS_MAX, RESERVED_LOOKUPS_MAX].map(Semaphore::new);
-        let (domains, teams, resolve) = (&Limits::default(), &Limits::default(), &resolve);
+        let domains = &Limits::default();
+        let teams = &Limits::default();
+        let resolve = &resolve;
         let services = stream::poll_fn(|context| self.0.poll_recv(context));
         let done = services.for_each_concurrent(None, move |(team, lookups)| async move {
             // After a slow lookup, the other names of a service are probably slow too.
             let is_slow = &AtomicBool::new(lookups.iter().any(|(_, result)| was_slow(result.borrow().as_ref())));
-            let (own_thread, team_threads) = (&Semaphore::new(1), &teams.limit_of(team, RESERVED_LOOKUPS_OF_TEAM_MAX));
+            let own_thread = &Semaphore::new(1);
+            let team_threads = &teams.limit_of(team, RESERVED_LOOKUPS_OF_TEAM_MAX);
             let look_up = move |(name, result): Lookup| async move {
                 let domain = name.split_once('.').map_or("", |(_, domain)| domain);
                 let domain = domains.limit_of(domain.to_owned(), LOOKUPS_OF_DOMAIN_MAX);
@@ -346,7 +353,8 @@ impl Resolved {
     async fn after(name: &str, lookup: impl Future<Output = io::Result<Vec<IpAddr>>>, previous: Option<Self>) -> Self {
         let started = Instant::now();
         let outcome = lookup.await;
-        let (has_failed, at) = (outcome.is_err(), Instant::now());
+        let has_failed = outcome.is_err();
+        let at = Instant::now();
         let found = match outcome {
             Ok(mut addresses) => {
                 addresses.truncate(ADDRESSES_MAX);

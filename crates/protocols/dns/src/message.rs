@@ -145,13 +145,15 @@ impl<'a> Envelope<'a> {
     ///
     /// The data of records are skipped, so that no client reaches the decoders of their many types.
     fn read(&mut self, header: &Header, decoder: &mut BinDecoder<'a>) -> Option<Query> {
-        let (counts, mut question) = (header.counts, None);
+        let counts = header.counts;
+        let mut question = None;
         for _ in 0..counts.queries {
             let query = Query::read(decoder).ok()?;
             let name_len = query.name().iter().map(|label| label.len() + 1).sum::<usize>() + 1;
             // Answers refer to this name, so that it must not be a pointer into the header.
             if counts.queries == 1 && decoder.index() == HEADER_LEN + name_len + QUESTION_FIELDS_LEN {
-                (self.head, question) = (decoder.slice_from(0).ok()?, Some(query));
+                self.head = decoder.slice_from(0).ok()?;
+                question = Some(query);
             }
         }
         let first_additional = usize::from(counts.answers) + usize::from(counts.authorities);

@@ -280,10 +280,8 @@ impl<'a> Reader<'a> {
     }
 
     fn may_read_nodes(&self) -> bool {
-        let (readable, services) = (
-            self.catalog.readable(),
-            WatchScope::Namespace(attributes::SERVICES.clone()),
-        );
+        let readable = self.catalog.readable();
+        let services = WatchScope::Namespace(attributes::SERVICES.clone());
         readable.contains(&attributes::records()) || readable.covers(&services)
     }
 
@@ -352,7 +350,8 @@ impl<'a> Reader<'a> {
 
     /// The endpoints that a selection stands for; none if the service does not exist.
     fn service(&mut self, domain: Domain, selection: &Selection, origin: Option<&OriginName>) -> Option<Vec<Endpoint>> {
-        let (catalog, mut keys) = (self.catalog, self.search(selection)?);
+        let catalog = self.catalog;
+        let mut keys = self.search(selection)?;
         if keys.is_empty() && !has_members(domain, selection) {
             return None;
         }

@@ -104,7 +104,8 @@ impl Records {
     /// Adds the host names of endpoints as CNAME records. Their TTL is 0, because a cache that has one returns it for
     /// every type, instead of the SRV records (RFC 1034, 3.6.2).
     pub(crate) fn add_aliases(&mut self, endpoints: &[Endpoint]) {
-        (self.ttl, self.are_aliases) = (0, true);
+        self.ttl = 0;
+        self.are_aliases = true;
         let hosts = used_hosts(endpoints).into_iter().filter_map(Address::host);
         for alias in hosts.filter_map(name::encode) {
             self.add(RecordType::CNAME, &alias);
@@ -192,7 +193,8 @@ impl Records {
         let (earlier, later) = self.answers.split_at(draw % self.answers.len().max(1));
         let count_max = if self.are_aliases { 1 } else { usize::MAX };
         let answers = later.iter().chain(earlier).take(count_max);
-        let (mut written, mut end) = (Written::default(), response.len());
+        let mut written = Written::default();
+        let mut end = response.len();
         for (place, _) in answers.clone() {
             if response.len() + place.len() > len_max {
                 written.lacks_answers = true;
@@ -213,7 +215,8 @@ impl Records {
                 .filter(|at| *at <= POINTER_TARGET_MAX);
             let pointer = at.map(|at| (POINTER | at).to_be_bytes());
             let owner = (pointer.as_ref()).map_or(&self.bytes[place.end - name_len..place.end], |pointer| pointer);
-            let (len, count) = (response.len(), written.additionals);
+            let len = response.len();
+            let count = written.additionals;
             for address in addresses {
                 write_address(response, owner, self.ttl, *address);
                 written.additionals += 1;

@@ -148,7 +148,8 @@ impl Resolver {
     }
 
     async fn answer_anew(self: &Arc<Self>, call: &Call, request: &Request<'_>) -> Result<Answer, Error> {
-        let (query, kind) = (&request.query, request.query.query_type());
+        let query = &request.query;
+        let kind = request.query.query_type();
         let is_supported = [DNSClass::IN, DNSClass::ANY].contains(&query.query_class());
         if !is_supported || [RecordType::AXFR, RecordType::IXFR].contains(&kind) {
             let message = "the class or the type is not supported";
@@ -230,7 +231,9 @@ impl Resolver {
             (_, Some(template)) => template.resolve(&name).ok(),
             (Some(stored), None) if queries::has_regexp(stored) => {
                 let worker = call.worker().await?;
-                let (this, stored, name) = (Arc::clone(self), stored.clone(), name.clone());
+                let this = Arc::clone(self);
+                let stored = stored.clone();
+                let name = name.clone();
                 worker.run(move || this.templates.resolve(&stored, &name)).await?
             }
             (_, None) => stored.and_then(|stored| queries::Query::resolve(stored, &name).ok()),
@@ -305,11 +308,9 @@ impl Resolver {
         if let Some((_, records)) = self.cached(registry, &question.key, Some(catalog.revision())) {
             return Ok(Some(records));
         }
-        let (this, catalog, registry) = (
-            Arc::clone(self),
-            registry.catalog_with(permission.clone())?,
-            registry.clone(),
-        );
+        let this = Arc::clone(self);
+        let catalog = registry.catalog_with(permission.clone())?;
+        let registry = registry.clone();
         let work = move || {
             let mut reader = Reader::new(&registry, &catalog, &this.settings.datacenter, LONG_BUDGET);
             reader.resolved.clone_from(&question.resolved);
@@ -349,7 +350,8 @@ impl Resolver {
             ..
         } = question;
         let ttl = reader.ttl.unwrap_or(self.settings.ttl.positive);
-        let (mut records, mut random) = (Records::new(ttl), SmallRng::from_rng(&mut *self.random()));
+        let mut records = Records::new(ttl);
+        let mut random = SmallRng::from_rng(&mut *self.random());
         let addresses_of = |host: &Address| reader.addresses(host, &self.hosts);
         let is_service = matches!(question.subject, Subject::Service { .. } | Subject::Query { .. });
         if kind == RecordType::SRV && is_service {
@@ -358,7 +360,8 @@ impl Resolver {
             records.add_aliases(endpoints);
         }
         let is_versioned = is_service && names.is_empty();
-        let (records, sources) = (Arc::new(records), reader.sources);
+        let records = Arc::new(records);
+        let sources = reader.sources;
         let memory = records.memory() + sources.memory() + 2 * key.len();
         let version = Version {
             services,
@@ -412,7 +415,8 @@ impl Resolver {
         // that response, and never asks for the SRV records.
         let may_be_probe = !request.wants_recursion && request.query.query_type() == RecordType::A;
         let found = found.filter(|records| !(may_be_probe && records.are_aliases()));
-        let (records, mut authority) = (found.unwrap_or_default(), Vec::new());
+        let records = found.unwrap_or_default();
+        let mut authority = Vec::new();
         if records.is_empty() {
             let owner = name::encode(domain.label()).unwrap_or_default();
             let data = self.start_of_authority(call, domain);
@@ -464,7 +468,8 @@ impl Resolver {
 
 /// Whether the name of a prepared query ends with these labels (RFC 8020).
 fn is_above_query(catalog: &ReadableCatalog, labels: &str) -> bool {
-    let (mut queries, end) = (catalog.all_queries().after(None), format!(".{labels}"));
+    let mut queries = catalog.all_queries().after(None);
+    let end = format!(".{labels}");
     queries.any(|query| query.definition.name.as_str().ends_with(&end))
 }
 

@@ -129,7 +129,8 @@ impl TcpServer {
             let queries = unfold(reader, |mut reader| async {
                 Some((read_query(&mut reader).await?, reader))
             });
-            let (mut queries, mut pipeline) = (pin!(queries.fuse()), Pipeline::new(&self.dns, source));
+            let mut queries = pin!(queries.fuse());
+            let mut pipeline = Pipeline::new(&self.dns, source);
             loop {
                 let begin = || entry.set_busy(true);
                 let Some(response) = pipeline.next_response(&mut queries, begin).await else {

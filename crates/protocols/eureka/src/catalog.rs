@@ -74,7 +74,8 @@ impl Entry {
 
     /// Whether clients see no difference. They see neither the output of checks, nor loads, nor guards.
     fn looks_like(&self, other: &Self) -> bool {
-        let (own, theirs) = (&self.instance, &other.instance);
+        let own = &self.instance;
+        let theirs = &other.instance;
         (self.status, own.weight(), own.generation()) == (other.status, theirs.weight(), theirs.generation())
             && own.spec() == theirs.spec()
     }

@@ -60,7 +60,8 @@ const DELTA_FITS: Fits = |writer| writer.text_len() <= DELTA_LEN_MAX;
 impl Query {
     /// The response. Its cost depends on the size of the catalog.
     pub(crate) fn encode(&self, catalog: &Catalog) -> Result<Vec<u8>, Refusal> {
-        let (readable, mut writer) = (&self.readable, Writer::new(self.encoding));
+        let readable = &self.readable;
+        let mut writer = Writer::new(self.encoding);
         let mut visible = catalog.visible(readable);
         let version = catalog.revision.to_string();
         match &self.subject {
@@ -114,7 +115,8 @@ impl Query {
         };
         let full = || {
             // No other delta has a negative version, so the Python client does not skip this one.
-            let (version, rows) = (format!("-{version}"), full_delta(catalog, &self.readable));
+            let version = format!("-{version}");
+            let rows = full_delta(catalog, &self.readable);
             Some(write(&version, &hash, &rows, RESPONSE_FITS)).filter(RESPONSE_FITS)
         };
         let writer = match repair {
@@ -129,7 +131,8 @@ impl Query {
 
 /// The response with one instance.
 pub(crate) fn encode_instance(entry: Option<&Entry>, encoding: Encoding) -> Result<Vec<u8>, Refusal> {
-    let (entry, mut writer) = (entry.ok_or_else(Refusal::not_found)?, Writer::new(encoding));
+    let entry = entry.ok_or_else(Refusal::not_found)?;
+    let mut writer = Writer::new(encoding);
     writer.object("instance", |writer| fields::write(writer, entry, Action::Added));
     Ok(writer.finish())
 }

@@ -39,7 +39,8 @@ pub(crate) fn store(
         }
     }
     let explain = |error: InvalidValue| {
-        let (problem, key) = (error.problem(), &*attributes::KEY);
+        let problem = error.problem();
+        let key = &*attributes::KEY;
         let problem =
             format!("{problem}. This includes {key}, which has the host name and the URLs: send less metadata");
         InvalidValue::new("metadata", problem)

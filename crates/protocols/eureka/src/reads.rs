@@ -56,7 +56,8 @@ pub(crate) async fn delta(request: &Request<'_>) -> Result<Response, Refusal> {
         Format::Xml => {
             let (applied, readable) = begin(request).await?;
             let gaps = shared.follower.catalog(applied).await?.history.gaps;
-            let (host, now) = (Host::of(request), call.registry().clock().now());
+            let host = Host::of(request);
+            let now = call.registry().clock().now();
             shared.repairs().select(host, &readable, gaps, now, drawn)
         }
     };
@@ -94,10 +95,8 @@ pub(crate) async fn instance_by_id(request: &Request<'_>) -> Result<Response, Re
 pub(crate) async fn instance(request: &Request<'_>) -> Result<Response, Refusal> {
     let (applied, readable) = begin(request).await?;
     let catalog = request.shared.follower.catalog(applied).await?;
-    let (name, encoding) = (
-        Name::new(&request.arguments.name, &request.arguments.id),
-        request.encoding(),
-    );
+    let name = Name::new(&request.arguments.name, &request.arguments.id);
+    let encoding = request.encoding();
     let bytes = listing::encode_instance(catalog.get(&name, &readable), encoding)?;
     Ok(response(encoding, bytes.len(), request.call.respond(bytes)?))
 }

@@ -166,7 +166,8 @@ fn endpoints(fields: Object<'_>, address: &Address) -> Result<(Endpoints, Option
     let (secure, is_secure_enabled) = port(fields, "securePort")?;
     let has_secure = is_secure_enabled == Some(true) && secure.is_some_and(|number| number > 0);
     let has_plain = is_plain_enabled != Some(false) || !has_secure;
-    let (mut endpoints, mut disabled_port) = (Vec::new(), None);
+    let mut endpoints = Vec::new();
+    let mut disabled_port = None;
     for (number, is_enabled, protocol) in [(plain, has_plain, "http"), (secure, has_secure, "https")] {
         match number.filter(|number| *number > 0 && is_enabled) {
             Some(number) => endpoints.push(Endpoint {

@@ -190,7 +190,8 @@ impl Repairs {
     /// Exempts one delta from refreshes. A client with a wrong configuration must not postpone those of its whole host.
     pub(crate) fn record_rejection(&mut self, host: Host, now: Duration) {
         if let Some(record) = self.hosts.get_mut(&host) {
-            (record.rejections, record.rejected_at) = (QUIET_DELTAS.min(record.rejections + 1), now);
+            record.rejections = QUIET_DELTAS.min(record.rejections + 1);
+            record.rejected_at = now;
         }
     }
 

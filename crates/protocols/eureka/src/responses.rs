@@ -84,7 +84,8 @@ impl Responses {
                     }
                 }
                 (Step::Encode(waiting), Some(worker)) => {
-                    let (responses, call) = (Arc::clone(self), call.clone());
+                    let responses = Arc::clone(self);
+                    let call = call.clone();
                     return (worker.run(move || responses.encode(&call, &catalog, query, &waiting))).await?;
                 }
                 (Step::TakeWorker | Step::Encode(_), _) => {

@@ -98,7 +98,8 @@ async fn renew(
     key: &InstanceKey,
     consistency: Consistency,
 ) -> Result<Option<Attributes>, Refusal> {
-    let (call, registry) = (request.call, request.call.registry());
+    let call = request.call;
+    let registry = request.call.registry();
     let found = registry
         .read_catalog(consistency, call.time_left())
         .await?
@@ -203,7 +204,8 @@ fn plan_enabling(
             metadata: Some(parts.metadata),
             ..InstancePatch::default()
         };
-        let (key, generation) = (key.clone(), None);
+        let key = key.clone();
+        let generation = None;
         mutations.push(Mutation::Update { key, generation, patch });
     }
     mutations.extend(changes_check.then(|| report(key, status)));
@@ -232,7 +234,8 @@ pub(crate) async fn set_metadata(request: &Request<'_>) -> Result<Response, Refu
             metadata: Some(parts.metadata),
             ..InstancePatch::default()
         };
-        let (key, generation) = (before.key().clone(), None);
+        let key = before.key().clone();
+        let generation = None;
         Ok(vec![Mutation::Update { key, generation, patch }])
     };
     change(request, &request.instance()?, plan).await?;
@@ -241,7 +244,8 @@ pub(crate) async fn set_metadata(request: &Request<'_>) -> Result<Response, Refu
 
 /// Refuses a caller without a permission for the application, before the response can depend on its instances.
 async fn authorize(request: &Request<'_>, action: ServiceAction) -> Result<(), Refusal> {
-    let (call, permission) = (request.call, Permission::Service(action, request.service()?));
+    let call = request.call;
+    let permission = Permission::Service(action, request.service()?);
     let authorizing = call
         .registry()
         .authorize(permission, Consistency::Stale, call.time_left());
@@ -255,7 +259,8 @@ async fn change(
     key: &InstanceKey,
     plan: impl Fn(Option<&Instance>, &ReadableCatalog) -> Result<Vec<Mutation>, Refusal>,
 ) -> Result<bool, Refusal> {
-    let (call, registry) = (request.call, request.call.registry());
+    let call = request.call;
+    let registry = request.call.registry();
     for _ in 0..ATTEMPTS_MAX {
         let catalog = registry
             .read_catalog(Consistency::Linearizable, call.time_left())
@@ -302,7 +307,8 @@ fn is_own(instance: &Instance) -> bool {
 fn require_own(instance: Option<&Instance>) -> Result<&Instance, Refusal> {
     let instance = instance.ok_or_else(Refusal::not_found)?;
     if let Some(origin) = instance.origin() {
-        let (key, origin) = (instance.key(), &origin.name);
+        let key = instance.key();
+        let origin = &origin.name;
         let text = format!("{key} is a copy from the origin {origin}: change it there, or use another id");
         return Err(Refusal::new(Reason::AlreadyExists, text));
     }

@@ -90,7 +90,8 @@ pub fn services(registry: &Registry, serving: watch::Receiver<bool>, stopping: &
         .add_service(XdsServer::new(XdsService).max_decoding_message_size(len_max))
         .add_service(health::service(serving, stopping.clone()).max_decoding_message_size(limits.name_request_len_max));
     // A token for each stream: polling a token takes its lock, which thousands of streams would share.
-    let (for_services, for_keys) = (stopping.clone(), stopping.clone());
+    let for_services = stopping.clone();
+    let for_keys = stopping.clone();
     let watch_services = move |request| watches::responses(request, limits, for_services.child_token());
     let watch_keys = move |request| keys::watch::responses(request, limits, for_keys.child_token());
     // Watches and `Resolve` encode their responses without the generated code.

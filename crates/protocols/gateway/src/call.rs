@@ -199,7 +199,8 @@ impl Call {
         if memory <= DECODED_SMALL_LEN_MAX || self.held().decoded.is_some() {
             return Ok(());
         }
-        let (bodies, class) = (&self.0.gateway.bodies, self.0.record.operation.class);
+        let bodies = &self.0.gateway.bodies;
+        let class = self.0.record.operation.class;
         let decoded = bodies.decode(class, self.caller(), memory, self.time_left()).await?;
         let mut held = self.held();
         held.decoded = Some(decoded);
@@ -274,7 +275,8 @@ impl Call {
         // In a task of its own: a round waits for its handlers, and a stream is not polled while its client reads nothing.
         let tasks = self.0.gateway.registry.tasks();
         tasks.spawn_finishing("stream-turn", TaskPolicy::Expendable, async move {
-            let (parts, turn) = (&*call.0, pin!(async { call.charge(time) }));
+            let parts = &*call.0;
+            let turn = pin!(async { call.charge(time) });
             parts.gateway.turns.run(parts.account, &parts.is_blocked, turn).await;
             let _stream_has_ended = done.send(());
         });

@@ -36,10 +36,8 @@ pub(crate) struct Deadline {
 impl Deadline {
     /// Begins now. `requested` is the time limit of the client.
     pub(crate) fn new(requested: Option<Duration>) -> Self {
-        let (now, time_limit) = (
-            Instant::now(),
-            requested.unwrap_or(TIME_LIMIT_DEFAULT).min(TIME_LIMIT_MAX),
-        );
+        let now = Instant::now();
+        let time_limit = requested.unwrap_or(TIME_LIMIT_DEFAULT).min(TIME_LIMIT_MAX);
         Self {
             time_limit,
             requested: requested.map(|requested| now + requested.min(WITH_PROPAGATION_MAX)),

@@ -98,7 +98,8 @@ pub(crate) struct Shared {
 impl Gateway {
     /// Creates the gateway of a member with `threads` threads for clients, and starts its tasks.
     pub fn start(registry: Registry, settings: Settings, threads: usize) -> Self {
-        let (reports, tasks) = (registry.limit_reports(), registry.tasks());
+        let reports = registry.limit_reports();
+        let tasks = registry.tasks();
         let turns = Arc::new(Turns::new(Arc::clone(registry.clock()), tasks.long_polls()));
         tasks.spawn("turns", TaskPolicy::Essential, Arc::clone(&turns).run_rounds());
         let unread = Arc::new(UnreadResponses::new(UNREAD_LEN_MAX, reports));

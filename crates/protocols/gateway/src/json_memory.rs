@@ -8,7 +8,10 @@ const VALUE_LEN: usize = 64;
 
 /// The approximate memory in bytes of `text` as a tree of `serde_json` values. The text may be malformed.
 pub fn json_memory(text: &[u8]) -> usize {
-    let (mut memory, mut is_in_text, mut is_escaped, mut is_new_object) = (text.len(), false, false, false);
+    let mut memory = text.len();
+    let mut is_in_text = false;
+    let mut is_escaped = false;
+    let mut is_new_object = false;
     for byte in text {
         match (is_in_text, byte) {
             (true, _) if is_escaped => is_escaped = false,

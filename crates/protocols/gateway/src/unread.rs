@@ -362,7 +362,8 @@ impl UnreadResponse {
     /// Frees the rest of the response, and resets its stream.
     fn discard(&self) {
         let mut state = self.state();
-        let (rest, waker) = (state.rest.take(), state.waker.take());
+        let rest = state.rest.take();
+        let waker = state.waker.take();
         drop(state);
         drop(rest);
         if let Some(waker) = waker {

@@ -52,7 +52,8 @@ async fn open(
     request: HttpRequest,
 ) -> Result<Box<Stream>, Error> {
     let (head, body) = request.into_parts();
-    let (mut credentials, mut messages) = (Credentials::of_request(&head), Messages::new(body));
+    let mut credentials = Credentials::of_request(&head);
+    let mut messages = Messages::new(body);
     let mut first = None;
     if credentials.token.is_none() {
         let call = shared.gateway.admit(IDENTIFY, credentials, None).await?;

@@ -84,7 +84,8 @@ impl EndpointLists {
             let empty = EndpointList::new(layout.localities(Weighted::new()), Revision::ZERO);
             return (Arc::new(empty), None);
         };
-        let (version, revision) = (catalog.version(&service), catalog.revision());
+        let version = catalog.version(&service);
+        let revision = catalog.revision();
         let key: CacheKey = (service, selection, layout.clone(), None);
         let private_key = || {
             (

@@ -58,7 +58,8 @@ impl Name {
 
     /// Orders the services that this name matches in any case: the smallest value is the closest spelling.
     fn misspellings(&self, ServiceKey { namespace, service }: &ServiceKey) -> [bool; 3] {
-        let (text, service) = (&*self.text, service.as_str());
+        let text = &*self.text;
+        let service = service.as_str();
         let has_service = text.starts_with(service) || text.strip_prefix('_').is_some_and(|it| it.starts_with(service));
         let attributes = text.get(service.len()..).unwrap_or_default();
         let has_namespace = attributes.contains(&format!(".{namespace}.ns."));

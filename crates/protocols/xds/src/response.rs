@@ -92,7 +92,8 @@ impl Response {
     }
 
     pub(crate) fn encode(self, variant: Variant, nonce: String) -> Bytes {
-        let (version, type_url) = (self.version, self.kind.type_url());
+        let version = self.version;
+        let type_url = self.kind.type_url();
         let any = |value| {
             message!(Any {
                 type_url: type_url.to_owned(),

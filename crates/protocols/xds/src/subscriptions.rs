@@ -245,12 +245,14 @@ impl Subscriptions {
             return false;
         };
         let was_rejected = resource.reply == Reply::Rejected;
-        (resource.hash, resource.reply) = (Some(hash), Reply::Missing);
+        resource.hash = Some(hash);
+        resource.reply = Reply::Missing;
         self.sent.insert(Arc::clone(name));
         if was_rejected {
             // Envoy drops a whole response for one resource, which may have been this one.
             for (name, resource) in self.resources.iter_mut().filter(|(_, it)| it.reply == Reply::Rejected) {
-                (resource.hash, resource.reply) = (None, Reply::Missing);
+                resource.hash = None;
+                resource.reply = Reply::Missing;
                 self.due.insert(Arc::clone(name));
             }
             self.rejected = 0;

@@ -48,7 +48,8 @@ impl Wildcard {
         clusters: &mut Subscriptions,
     ) -> (usize, bool) {
         let changed = changed.unwrap_or_else(|| catalog.all_services().chain(self.listed.keys()).cloned().collect());
-        let (count, mut has_room) = (changed.len(), true);
+        let count = changed.len();
+        let mut has_room = true;
         for key in changed {
             if !catalog.readable().contains(&key) {
                 self.remove(&key, clusters);

@@ -98,7 +98,8 @@ fn watch_limits(settings: &Settings, layers: &Layers) -> Result<quorate_watch::L
         }
         Err(layers.invalid_value(key, format!("{value} is not in the range 1–{max}")))
     };
-    let (streams, changes) = (settings.watch_streams_max, settings.watch_ring_changes_max);
+    let streams = settings.watch_streams_max;
+    let changes = settings.watch_ring_changes_max;
     Ok(quorate_watch::Limits {
         sessions_max: checked("watch_streams_max", streams.into(), WATCH_STREAMS_MAX.into())?,
         ring_changes_max: checked("watch_ring_changes_max", changes.into(), WATCH_RING_CHANGES_MAX.into())?,

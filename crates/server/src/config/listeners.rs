@@ -53,7 +53,8 @@ impl ListenerConfigs {
         )?;
         let peer = ListenerConfig::parse(&PEER, &settings.listen_peer, settings.advertise_peer.as_deref(), layers)?;
         let same = |advice: &str, one: &str, other: &str, address: String| {
-            let (one, other) = (layers.describe(one), layers.describe(other));
+            let one = layers.describe(one);
+            let other = layers.describe(other);
             Err(ConfigError::Conflict(format!(
                 "{one} and {other} are both {address}: {advice}"
             )))

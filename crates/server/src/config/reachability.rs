@@ -23,7 +23,8 @@ impl Config {
     /// it does only if the node listens on a loopback address or advertises one.
     pub fn check_reachability(&self) -> Result<(), Unreachable> {
         let own = self.listeners.peer();
-        let (listen, advertise) = (own.listen(), own.advertise());
+        let listen = own.listen();
+        let advertise = own.advertise();
         // Other names may lead to a loopback address on this host only.
         let is_local_name = advertise
             .host()

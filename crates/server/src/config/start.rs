@@ -88,11 +88,10 @@ impl StartMode {
     ) -> Result<Self, ConfigError> {
         let (members, joins_itself) = other_nodes("join", &settings.join, layers, listeners)?;
         let (peers, lists_itself) = other_nodes("peers", &settings.peers, layers, listeners)?;
-        let (has_join, has_peers) = (joins_itself || !members.is_empty(), lists_itself || !peers.is_empty());
-        let (condition, role) = (
-            bootstrap_rule(settings, layers, peers.len() + usize::from(lists_itself))?,
-            join_role(settings, layers)?,
-        );
+        let has_join = joins_itself || !members.is_empty();
+        let has_peers = lists_itself || !peers.is_empty();
+        let condition = bootstrap_rule(settings, layers, peers.len() + usize::from(lists_itself))?;
+        let role = join_role(settings, layers)?;
         let is_forced = condition == BootstrapRule::Force;
         let conflict =
             |key: &str, problem: &str| Err(ConfigError::Conflict(format!("{} {problem}", layers.describe(key))));
@@ -214,7 +213,8 @@ fn other_nodes(
     layers: &Layers,
     listeners: &ListenerConfigs,
 ) -> Result<(Vec<MemberAddress>, bool), ConfigError> {
-    let (mut addresses, mut has_own) = (Vec::with_capacity(texts.len()), false);
+    let mut addresses = Vec::with_capacity(texts.len());
+    let mut has_own = false;
     for text in texts {
         let address = parse_member_address(key, text, layers)?;
         if address == *listeners.peer().advertise() {

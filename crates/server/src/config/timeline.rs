@@ -21,7 +21,8 @@ pub(super) fn parse(
     layers: &Layers,
     is_in_memory: bool,
 ) -> Result<Option<Retention>, ConfigError> {
-    let (age_ms, bytes) = (settings.timeline_age_ms, settings.timeline_bytes_max);
+    let age_ms = settings.timeline_age_ms;
+    let bytes = settings.timeline_bytes_max;
     if bytes == 0 {
         return Ok(None);
     }

@@ -76,7 +76,8 @@ impl Pauses {
 
     /// Notes that the process runs, and returns whether a pause has just ended.
     pub(crate) fn has_just_resumed(&self) -> bool {
-        let (now, mut ticks) = (Instant::now(), self.0.lock());
+        let now = Instant::now();
+        let mut ticks = self.0.lock();
         if ticks.last.replace(now).is_some_and(|last| now - last > PAUSE_MIN) {
             ticks.resumed = Some(now);
         }

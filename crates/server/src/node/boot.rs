@@ -70,7 +70,8 @@ pub(super) async fn boot(
     let tasks = &client_ports.tasks;
     let admin_token = token_file::start("admin_token_file", config.access().admin_token_file(), &tasks.main)?;
     let (on_fatal, fatal) = fatal_hook();
-    let (reserve, main) = (config.limits().disk_reserve(), &runtimes.main);
+    let reserve = config.limits().disk_reserve();
+    let main = &runtimes.main;
     let opening = disk.open(identity, Arc::clone(&clock), on_fatal, &config, &tasks.writer, main);
     let disk = opening.await?;
     // Created before the registry, which could otherwise become ready before the index of the Consul API exists.
@@ -103,7 +104,8 @@ pub(super) async fn boot(
     protocols.serve_dns(dns_sockets, dns_queries, &mut *random)?;
     protocols.serve_consul(consul_listener, consul_preparations, instances, &mut *random)?;
     protocols.serve_eureka(eureka_listener, &mut *random)?;
-    let (client, peer) = (config.listeners().client().listen(), config.listeners().peer().listen());
+    let client = config.listeners().client().listen();
+    let peer = config.listeners().peer().listen();
     tracing::info!(%identity, name = %config.name(), client_door = %client, peer_door = %peer, "started");
     open_access::warn_when_ready(&config, &consensus, &registry, &tasks.main);
     watchdogs::start(&disk, &consensus, clock, reserve, &tasks.main);
@@ -252,7 +254,8 @@ async fn start_raft(
     clock: &Arc<dyn Clock>,
     runtimes: &Runtimes,
 ) -> Result<Consensus, NodeError> {
-    let (connector, clock) = (Arc::clone(connector), Arc::clone(clock));
+    let connector = Arc::clone(connector);
+    let clock = Arc::clone(clock);
     let hub = Hub::new(config.limits().watches(), Arc::clone(&clock));
     if disk.log.last().is_some() {
         hub.note_restart();
@@ -330,7 +333,8 @@ fn log_address_change(config: &Config, consensus: &Consensus) {
     let Some(member) = consensus.member(consensus.identity().member_id) else {
         return;
     };
-    let (recorded, now) = (Addresses::from(&member.info), identity::addresses(config));
+    let recorded = Addresses::from(&member.info);
+    let now = identity::addresses(config);
     if recorded != now {
         tracing::info!(
             recorded_peer = %recorded.peer,

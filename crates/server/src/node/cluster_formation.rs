@@ -45,7 +45,8 @@ pub(super) async fn bootstrap_or_join(
              they never create two clusters"
         );
     }
-    let (own, is_forced) = (peer_server.run_id(), formation.rule == BootstrapRule::Force);
+    let own = peer_server.run_id();
+    let is_forced = formation.rule == BootstrapRule::Force;
     // The time of the last round in which another node preceded this one.
     let mut last_preferred = parts.clock.now();
     let called_by = last_preferred + call_time(config, formation);

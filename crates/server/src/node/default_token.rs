@@ -23,7 +23,8 @@ pub(super) fn gateway(
     (setting, path): (&'static str, Option<&Path>),
     tasks: &Tasks,
 ) -> Result<Gateway, NodeError> {
-    let (reported, registry) = (gateway.clone(), registry.clone());
+    let reported = gateway.clone();
+    let registry = registry.clone();
     // The latest warning, and its time.
     let mut logged: Option<(Option<String>, Duration)> = None;
     let observe = move |token: Option<&Arc<str>>, file_problem: Option<String>| {
@@ -33,7 +34,8 @@ pub(super) fn gateway(
         if token_problem.is_some() && !*registry.readiness().borrow() {
             return;
         }
-        let (problem, expires_in) = (token_problem.or(file_problem), validity.and_then(Result::ok).flatten());
+        let problem = token_problem.or(file_problem);
+        let expires_in = validity.and_then(Result::ok).flatten();
         let is_invalid = problem.is_some();
         reported.report_token_file(setting, TokenFileStatus { is_invalid, expires_in });
         if !is_invalid && expires_in.is_none_or(|left| left >= EXPIRY_WARNING) {

@@ -101,7 +101,8 @@ impl Disk {
         tasks: &Tasks,
         runtime: &Handle,
     ) -> Result<OpenDisk, NodeError> {
-        let (reserve, retention) = (config.limits().disk_reserve(), config.timeline());
+        let reserve = config.limits().disk_reserve();
+        let retention = config.timeline();
         let start_timeline = |location: TimelineLocation<'_>| {
             retention.map(|retention| Timeline::start(location, retention, Arc::clone(&clock), runtime))
         };

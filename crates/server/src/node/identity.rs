@@ -129,7 +129,8 @@ async fn successor_of(
     addresses: &[MemberAddress],
     connector: &Arc<dyn Connector>,
 ) -> Result<Result<TargetRole, String>, NodeError> {
-    let (mut reports, mut problems) = (Vec::new(), Vec::new());
+    let mut reports = Vec::new();
+    let mut problems = Vec::new();
     for (address, response) in identify_all(connector, addresses, NAMES_TIMEOUT).await {
         match response {
             // A node that is starting has applied nothing.

@@ -201,7 +201,9 @@ impl<'a> Protocols<'a> {
         forwarded: DnsQueries,
         random: &mut (dyn Rng + Send),
     ) -> Result<(), NodeError> {
-        let (tasks, gateway, hosts) = (&self.tasks.clients, self.gateway.clone(), self.hosts.clone());
+        let tasks = &self.tasks.clients;
+        let gateway = self.gateway.clone();
+        let hosts = self.hosts.clone();
         let serving = quorate_dns::serve_peers(forwarded, gateway, hosts, StdRng::from_rng(random));
         tasks.spawn("dns-peers", TaskPolicy::Expendable, serving);
         let (Some(settings), Some(sockets)) = (self.config.dns(), sockets) else {

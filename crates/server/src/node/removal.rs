@@ -35,7 +35,8 @@ pub(super) async fn stop_removed(
     tls: &MemberTls,
     stop: CancellationToken,
 ) -> Result<(), NodeError> {
-    let (member, cluster) = (node.consensus.own_label(), node.consensus.identity().cluster_id);
+    let member = node.consensus.own_label();
+    let cluster = node.consensus.identity().cluster_id;
     let marked = match &node.disk.handle {
         DiskHandle::Directory(directory) => directory.mark_removed(),
         DiskHandle::Memory(_) => Ok(()),

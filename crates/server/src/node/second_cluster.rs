@@ -63,7 +63,8 @@ fn must_stop_for(own: &NodeReport, other: &NodeReport) -> bool {
         return false;
     };
     let order = |report: &NodeReport, cluster| (report.applied, cluster);
-    let (own_cluster, other_cluster) = (own_identity.cluster_id, other_identity.cluster_id);
+    let own_cluster = own_identity.cluster_id;
+    let other_cluster = other_identity.cluster_id;
     own_cluster != other_cluster && (!other.is_alone || order(own, own_cluster) < order(other, other_cluster))
 }
 

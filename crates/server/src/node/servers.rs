@@ -167,8 +167,10 @@ impl Server {
 
     /// Serves a connection until it is closed. After `stopping`, it accepts no further requests.
     async fn serve(self, connection: Connection, stopping: CancellationToken) {
-        let (client, router) = (connection.connect_info(), (self.routers)());
-        let (last_request, pauses) = (LastRequest::default(), self.pauses.clone());
+        let client = connection.connect_info();
+        let router = (self.routers)();
+        let last_request = LastRequest::default();
+        let pauses = self.pauses.clone();
         let queue = self.queues.add(client.address().map(|address| address.ip()).into());
         let connection = HalfClose::new(connection, last_request.clone());
         let service = service_fn(|mut request: Request<body::Incoming>| {

@@ -50,7 +50,8 @@ impl Timeline {
             TimelineLocation::Memory(files) => Arc::new(files),
         };
         let store = Store::new(files, retention, clock);
-        let (recorder, tasks) = (Recorder::new(store.clone()), Tasks::new(runtime.clone()));
+        let recorder = Recorder::new(store.clone());
+        let tasks = Tasks::new(runtime.clone());
         for (name, work) in [
             ("timeline-record", recorder.clone().run().boxed()),
             ("timeline-write", store.clone().run_writer().boxed()),
@@ -72,8 +73,10 @@ impl Timeline {
 
     /// Names the cluster to the store as soon as it is known, and ends the replay when the member is ready.
     pub(super) fn attach(&self, consensus: &Consensus, registry: &Registry) {
-        let (store, recorder) = (self.store.clone(), self.recorder.clone());
-        let (consensus, mut readiness) = (consensus.clone(), registry.readiness());
+        let store = self.store.clone();
+        let recorder = self.recorder.clone();
+        let consensus = consensus.clone();
+        let mut readiness = registry.readiness();
         registry
             .tasks()
             .spawn("timeline-start", TaskPolicy::Expendable, async move {
@@ -136,7 +139,8 @@ pub(super) fn adopt_former(data_dir: &Path, cluster: ClusterId) {
 /// Deletes at least `bytes` of a timeline that is not running, the oldest files first.
 pub(super) fn delete_files(data_dir: &Path, bytes: u64) {
     let files = DiskFiles::new(data_dir.join(DIRECTORY));
-    let (mut listed, mut deleted) = (files.list().unwrap_or_default(), 0_u64);
+    let mut listed = files.list().unwrap_or_default();
+    let mut deleted = 0_u64;
     listed.sort_unstable();
     for (name, size) in listed {
         let is_ours = Path::new(&name).extension().is_some_and(|it| it == "timeline");

@@ -94,7 +94,8 @@ fn log_defects(door: &'static str, files: &TlsFiles, certificates: &Certificates
 impl Reloader {
     /// Uses the files if they have changed and are complete, and logs a certificate that expires soon.
     pub(super) fn check(&mut self, clock: &dyn Clock) {
-        let (now, wall) = (hash(&self.files), Duration::from_millis(clock.wall_ms()));
+        let now = hash(&self.files);
+        let wall = Duration::from_millis(clock.wall_ms());
         let is_stable = std::mem::replace(&mut self.seen, now) == now;
         if is_stable && now != self.used {
             self.used = now;
@@ -141,8 +142,10 @@ impl Reloader {
         let Some(validity) = self.tls.validity() else {
             return;
         };
-        let (now, wall) = (clock.now(), Duration::from_millis(clock.wall_ms()));
-        let (left, checked) = (validity.expires_at().saturating_sub(wall), validity.check(wall));
+        let now = clock.now();
+        let wall = Duration::from_millis(clock.wall_ms());
+        let left = validity.expires_at().saturating_sub(wall);
+        let checked = validity.check(wall);
         let was_logged = self
             .expiry_logged_at
             .is_some_and(|at| now.saturating_sub(at) < EXPIRY_LOG_INTERVAL);
@@ -151,7 +154,8 @@ impl Reloader {
         }
         self.expiry_logged_at = Some(now);
         let (door, (file, subject)) = (self.tls.listener(), validity.first_to_expire());
-        let (certificate, days) = (file.display(), left.as_secs() / DAY_SECS);
+        let certificate = file.display();
+        let days = left.as_secs() / DAY_SECS;
         match checked {
             Ok(()) => tracing::warn!(door, %certificate, subject, days, "the certificate expires soon: renew it"),
             Err(_) if left.is_zero() => {

@@ -95,7 +95,8 @@ impl SyntaxError {
 impl<'a> Parser<'a> {
     /// Reads entries up to a closing brace or the end of the text, and consumes neither.
     fn table(&mut self, depth: usize) -> Result<Node, SyntaxError> {
-        let (line, mut entries) = (self.line, Vec::new());
+        let line = self.line;
+        let mut entries = Vec::new();
         loop {
             self.skip_blank()?;
             if self.rest.is_empty() || self.rest.starts_with('}') {
@@ -182,7 +183,9 @@ impl<'a> Parser<'a> {
 
     /// Reads the rest of a string. Within `${…}`, all characters are plain text, quotes too.
     fn string(&mut self) -> Result<String, SyntaxError> {
-        let (line, mut text, mut braces) = (self.line, String::new(), 0_usize);
+        let line = self.line;
+        let mut text = String::new();
+        let mut braces = 0_usize;
         loop {
             match self.next() {
                 Some('"') if braces == 0 => return Ok(text),
@@ -238,7 +241,8 @@ impl<'a> Parser<'a> {
     /// Reads the rest of `<<END` or `<<-END`. The second form removes the indentation of its last line.
     fn heredoc(&mut self) -> Result<String, SyntaxError> {
         let unclosed = self.problem("this heredoc is not closed");
-        let (is_indented, marker) = (self.eat("-"), self.word("the marker of a heredoc")?);
+        let is_indented = self.eat("-");
+        let marker = self.word("the marker of a heredoc")?;
         self.rest_of_line();
         let mut lines: Vec<&str> = Vec::new();
         while self.eat("\n") {

@@ -44,7 +44,8 @@ where
 /// Orders addresses so that families alternate, starting with the family of the first address. Keeps the order of the
 /// resolver within a family, which puts the best addresses first (RFC 6724).
 fn alternate_families(ips: Vec<IpAddr>) -> Vec<IpAddr> {
-    let (mut v4, mut v6) = (0, 0);
+    let mut v4 = 0;
+    let mut v6 = 0;
     let ranked = ips.into_iter().map(|ip| {
         let rank = if ip.is_ipv4() { &mut v4 } else { &mut v6 };
         *rank += 1;

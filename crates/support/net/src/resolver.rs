@@ -98,7 +98,9 @@ impl Resolver {
             return Ok(pending);
         }
         let (result, pending) = watch::channel(None);
-        let (lookup, name, pools) = (Arc::clone(&self.lookup), host.to_owned(), self.pools.clone());
+        let lookup = Arc::clone(&self.lookup);
+        let name = host.to_owned();
+        let pools = self.pools.clone();
         thread::Builder::new().name("resolver".to_owned()).spawn(move || {
             // Released when the operating system returns, even if no caller waits any more.
             let _slot = slot;

@@ -251,9 +251,7 @@ impl Cluster {
             return fleet::version(self).await;
         }
         let workload = match self.peer {
-            Peer::Quorate | Peer::QuorateSegments | Peer::Etcd | Peer::ZooKeeper => {
-                Workload::Register
-            }
+            Peer::Quorate | Peer::QuorateSegments | Peer::Etcd | Peer::ZooKeeper => Workload::Register,
             Peer::Consul => Workload::RegisterPersistent,
         };
         let plan = LoadPlan {
@@ -314,7 +312,6 @@ impl LaunchPlan {
             Peer::Consul => Self::consul(directory, *members),
         }
     }
-
 
     /// Starts Quorate with its defaults: the first member bootstraps the cluster, and the others join it.
     fn quorate(plan: &ComparePlan, stage: Stage, storage_engine: &str, directory: &Path) -> io::Result<Self> {
@@ -432,7 +429,6 @@ impl LaunchPlan {
             commands,
         })
     }
-
 }
 
 fn address(port: u16) -> MemberAddress {

@@ -112,7 +112,10 @@ async fn continued_run_keeps_its_results_and_measures_the_rest() {
     let runs: Vec<_> = more.iter().map(|row| (&row["stage"], &row["runs"])).collect();
     let two = Value::from(2);
     let (resolve, failover) = (Value::from("resolve-10"), Value::from("failover"));
-    assert_eq!(runs, [(&resolve, &two), (&resolve, &two), (&failover, &two), (&failover, &two)]);
+    assert_eq!(
+        runs,
+        [(&resolve, &two), (&resolve, &two), (&failover, &two), (&failover, &two)]
+    );
     let of_round = |round| figure(&more[0]["windows"][round]["value"]) / figure(&more[1]["windows"][round]["value"]);
     let [a, b] = [0, 1].map(of_round);
     for (end, expected) in [a.min(b), a.max(b)].into_iter().enumerate() {
@@ -218,7 +221,6 @@ async fn restart_and_catch_up_of_a_killed_member_are_measured() {
     }
 }
 
-
 #[tokio::test]
 async fn clusters_have_the_requested_number_of_members() {
     let directory = TempDir::with_prefix("quorate-test-").expect("a temporary directory");
@@ -301,7 +303,6 @@ fn window(stage: &str, peer: &str, more: &str, value: f64) -> String {
         r#"{{"stage":"{stage}","peer":"{peer}","version":"1.0.0","command":"","run":0,"value":{value},"p50Ms":1.5,"p99Ms":2.5,"cpuSecondsPer1000":null,{more}}}"#
     ) + "\n"
 }
-
 
 #[tokio::test]
 async fn directory_with_other_files_is_rejected_and_left_alone() {

@@ -67,7 +67,8 @@ impl From<&(KeyScope, HistoryDepth)> for DepthView {
 
 impl View for KeyStoreView {
     fn text(&self, detail: Detail) -> String {
-        let (keys, locks) = (count_text(self.keys, "key"), self.locks);
+        let keys = count_text(self.keys, "key");
+        let locks = self.locks;
         let versions = count_text(self.versions, "earlier version");
         let [bytes, max_bytes, history_bytes] = [self.bytes, self.max_bytes, self.history_bytes].map(ByteSize::b);
         let sizes = format!("{keys} ({locks} held): {bytes} of {max_bytes}\n{versions}: {history_bytes}");

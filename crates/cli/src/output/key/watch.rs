@@ -43,7 +43,9 @@ impl View for KeyWatchView {
         let mut lines = Vec::new();
         if let Some(reset) = &self.reset {
             let count = count_text(reset.entries.len() as u64, "key");
-            let (revision, reason, epoch) = (reset.revision, reset.reason, reset.epoch);
+            let revision = reset.revision;
+            let reason = reset.reason;
+            let epoch = reset.epoch;
             lines.push(format!("{revision} = {count} ({reason}, epoch {epoch})"));
             lines.extend(reset.lines('='));
         }

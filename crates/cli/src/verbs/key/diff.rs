@@ -17,7 +17,8 @@ use crate::{
 
 pub(super) async fn run(context: &Context, args: &KeyDiffArgs) -> Result<(), Failure> {
     let keys = context.keys().consistency(args.read.consistency);
-    let (range, failure) = (args.keys.range(), |error| context.failure(&error));
+    let range = args.keys.range();
+    let failure = |error| context.failure(&error);
     let (from, to) = match (args.from, &range) {
         (Some(from), _) => (from, args.to),
         (None, KeyRange::Key(key)) => {

@@ -33,12 +33,14 @@ pub(super) fn read(root: &Path) -> Result<Vec<Imported>, Failure> {
     let root = root
         .canonicalize()
         .map_err(|error| file_failure("read", root, &error))?;
-    let (mut imported, mut pending) = (Vec::new(), vec![(root.clone(), String::new())]);
+    let mut imported = Vec::new();
+    let mut pending = vec![(root.clone(), String::new())];
     while let Some((directory, prefix)) = pending.pop() {
         let unreadable = |error| file_failure("read", &directory, &error);
         for entry in fs::read_dir(&directory).map_err(unreadable)? {
             let entry = entry.map_err(unreadable)?;
-            let (path, name) = (entry.path(), entry.file_name());
+            let path = entry.path();
+            let name = entry.file_name();
             let invalid = |problem: &str| Failure::Usage(format!("{} {problem}", path.display()));
             let name = name.to_str().ok_or_else(|| invalid("is not named in UTF-8"))?;
             if is_metadata(name) {

@@ -59,7 +59,8 @@ pub(super) async fn import(context: &Context, args: &KeyImportArgs) -> Result<()
     let transactions: Vec<Transaction> = batches.iter().map(|batch| transaction_of(&keys, batch)).collect();
     if batches.len() > 1 {
         preview(context, &keys, &transactions).await?;
-        let (keys, transactions) = (puts.len(), batches.len());
+        let keys = puts.len();
+        let transactions = batches.len();
         output::print_message(format_args!(
             "{keys} keys do not fit into one transaction: writing {transactions}, and readers see each of them"
         ));
@@ -117,7 +118,8 @@ fn read_source(args: &KeyImportArgs) -> Result<Vec<Put>, Failure> {
         consul_format::parse(&read(source, FILE_LEN_MAX)?).map_err(invalid)?
     };
     let prefix = args.prefix.as_ref().map_or("", KeyPrefix::as_str);
-    let (mut puts, mut repeated) = (BTreeMap::new(), BTreeSet::new());
+    let mut puts = BTreeMap::new();
+    let mut repeated = BTreeSet::new();
     for Imported { name, value, flags } in imported {
         let key = KeyName::try_from(format!("{prefix}{name}").as_str());
         let key = key.map_err(|problem| invalid(problem.to_string()))?;
@@ -126,7 +128,8 @@ fn read_source(args: &KeyImportArgs) -> Result<Vec<Put>, Failure> {
         }
     }
     if let Some(first) = repeated.first() {
-        let (source, count) = (source.display(), count_text(repeated.len() as u64, "key"));
+        let source = source.display();
+        let count = count_text(repeated.len() as u64, "key");
         output::print_message(format_args!(
             "{source} has {count} more than once, such as {first:?}: the last value counts"
         ));
@@ -136,12 +139,15 @@ fn read_source(args: &KeyImportArgs) -> Result<Vec<Put>, Failure> {
 
 /// Splits the keys into transactions: at least one.
 fn batches(puts: &[Put]) -> Vec<&[Put]> {
-    let (mut batches, mut start, mut len) = (Vec::new(), 0, 0);
+    let mut batches = Vec::new();
+    let mut start = 0;
+    let mut len = 0;
     for (index, (name, (value, _))) in puts.iter().enumerate() {
         let added = name.as_str().len() + value.len() + OPERATION_OVERHEAD;
         if index - start == OPERATIONS_MAX || len + added > OPERATIONS_LEN_MAX {
             batches.push(&puts[start..index]);
-            (start, len) = (index, 0);
+            start = index;
+            len = 0;
         }
         len += added;
     }
@@ -209,7 +215,8 @@ async fn check_readable(context: &Context, prefix: &KeyPrefix) -> Result<(), Fai
 /// Reads keys with all writes that were acknowledged before. The pages of a list may be of different revisions, but the
 /// first event of a watch is not.
 async fn read_at_one_revision(context: &Context, prefix: &KeyPrefix) -> Result<Vec<Arc<KeyEntry>>, Failure> {
-    let (keys, page) = (context.keys(), PageRequest::new(1, None));
+    let keys = context.keys();
+    let page = PageRequest::new(1, None);
     let listed = keys.list_page(prefix, KeySelection::All, false, &page).await;
     let current = listed.map_err(|error| context.failure(&error))?.header.revision;
     for _ in 0..WATCHES_MAX {

@@ -70,7 +70,8 @@ struct Evidence {
 }
 
 pub(super) async fn run(context: &Context, args: &CanStopArgs) -> Result<(), Failure> {
-    let (began, mut progress) = (Instant::now(), None);
+    let began = Instant::now();
+    let mut progress = None;
     let result = loop {
         let result = Box::pin(check(context, args)).await;
         let obstacle = match &result {
@@ -105,12 +106,14 @@ async fn check(context: &Context, args: &CanStopArgs) -> Result<Decision, Failur
         return Err(Failure::Failed(problem.to_owned()));
     }
     let stopping = select(&before.value, args)?;
-    let (mut pending, mut probes) = (JoinSet::new(), BTreeMap::new());
+    let mut pending = JoinSet::new();
+    let mut probes = BTreeMap::new();
     for voter in members.iter().filter(|it| it.voter && !stopping.contains(&it.id)) {
         let details = before.value.details.get(&voter.id);
         if args.zone.is_empty() || details.is_some_and(|details| details.zone.is_some()) {
             let builder = context.builder.clone().cluster_id(before.header.cluster_id);
-            let (id, probing) = (voter.id, Box::pin(probe(builder, voter.clone())));
+            let id = voter.id;
+            let probing = Box::pin(probe(builder, voter.clone()));
             pending.spawn(async move { (id, probing.await) });
         } else {
             probes.insert(voter.id, Err("has no zone, so it may stop too".to_owned()));
@@ -199,7 +202,8 @@ impl Evidence {
         if self.are_members_changing() {
             return vec!["a change of the members is in progress".to_owned()];
         }
-        let (mut healthy, mut reasons) = (Vec::new(), Vec::new());
+        let mut healthy = Vec::new();
+        let mut reasons = Vec::new();
         for (id, probe) in &self.probes {
             match probe
                 .as_ref()
@@ -223,7 +227,8 @@ impl Evidence {
         for from in &healthy {
             for to in healthy.iter().filter(|to| *to != from) {
                 if let Some(problem) = self.link_problem(*from, *to) {
-                    let (from, to) = (member_label(from.get()), member_label(to.get()));
+                    let from = member_label(from.get());
+                    let to = member_label(to.get());
                     reasons.push(format!("member {from} has no good link to member {to}: {problem}"));
                 }
             }

@@ -62,7 +62,8 @@ pub(super) async fn run(context: &Context, args: &KeepArgs) -> Result<(), Failur
                 }
             };
             if let Err(failure) = Box::pin(changing).await {
-                let (verb, count) = (if args.demote { "demoted" } else { "removed" }, others.len());
+                let verb = if args.demote { "demoted" } else { "removed" };
+                let count = others.len();
                 output::print_message(format_args!("{verb} {done} of {count} members: repeat the command"));
                 return Err(failure);
             }

@@ -26,7 +26,8 @@ struct StatusRequests {
 /// to the endpoints of the command and to the client addresses of the members.
 pub(in crate::verbs) async fn all_statuses(context: &Context) -> Result<(Report, MemberStatuses), Failure> {
     // These requests begin at once, so that the command waits only once for a first endpoint that is silent.
-    let (mut requests, started) = (StatusRequests::default(), Instant::now());
+    let mut requests = StatusRequests::default();
+    let started = Instant::now();
     requests.send(context, &context.endpoints);
     let first = context.status().await?;
     if started.elapsed() > 2 * REQUEST_TIMEOUT_MAX {
@@ -81,7 +82,8 @@ impl StatusRequests {
             self.requested.push(address.clone());
             let builder = context.builder.clone().endpoints([address.clone()]).discover(false);
             let client = builder.deadline(context.timeout.min(REQUEST_TIMEOUT_MAX)).build();
-            let (address, report) = (address.clone(), async { client?.status().await });
+            let address = address.clone();
+            let report = async { client?.status().await };
             self.pending.spawn(async { (address, report.await) });
         }
     }

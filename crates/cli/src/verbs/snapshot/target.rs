@@ -70,10 +70,8 @@ impl Target {
         if kind.is_ok() && !force {
             return Err(already_exists(path));
         }
-        let (path, is_special) = (
-            path.to_path_buf(),
-            kind.is_ok_and(|kind| !kind.is_file() && !kind.is_dir()),
-        );
+        let path = path.to_path_buf();
+        let is_special = kind.is_ok_and(|kind| !kind.is_file() && !kind.is_dir());
         if is_special {
             // Not truncated yet, because the cluster may not respond. A link may point to a file that does not exist.
             let options = File::options()

@@ -41,7 +41,8 @@ pub(super) async fn run(
     command: &OsStr,
     time_max: Duration,
 ) -> Result<(), Failure> {
-    let (mut state, mut delay) = (State::default(), RETRY_DELAY_MIN);
+    let mut state = State::default();
+    let mut delay = RETRY_DELAY_MIN;
     let failure = |error: Error| context.failure(&error);
     loop {
         if !state.has_changed {

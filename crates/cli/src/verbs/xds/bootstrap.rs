@@ -49,7 +49,8 @@ impl Connection {
         quorate_server::misspelled_client_variables()
             .iter()
             .for_each(output::print_message);
-        let (options, mut builder) = (&global.connection, global.client_builder()?);
+        let options = &global.connection;
+        let mut builder = global.client_builder()?;
         let token = options.read_token()?;
         let [ca_file, ..] = options.tls_files();
         let has_other_authority = options.uses_secret() || options.credentials()?.is_some_and(|file| file.ca.is_some());

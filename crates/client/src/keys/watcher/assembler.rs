@@ -72,7 +72,8 @@ impl Assembler {
     }
 
     fn advance(&mut self, event: KeyEvent) -> Result<KeyEvent, String> {
-        let (epoch, revision) = (event.epoch, event.revision);
+        let epoch = event.epoch;
+        let revision = event.revision;
         let current = self.cursor.filter(|cursor| cursor.epoch == epoch);
         let follows = match (event.reset, current) {
             (Some(ResetReason::Ahead), _) | (Some(_), None) => true,

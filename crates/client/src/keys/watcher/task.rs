@@ -114,10 +114,12 @@ impl Task {
         // The channel is closed with the watcher.
         while self.acknowledged.has_changed().is_ok() {
             let member = self.rpc.choose_member(&self.round.tried);
-            let (started, first) = (Instant::now(), self.offset);
+            let started = Instant::now();
+            let first = self.offset;
             let result = self.watch_at(&member).await;
             if self.offset > first && started.elapsed() >= STABLE_AFTER {
-                (self.round, self.backoff) = (Round::default(), new_backoff());
+                self.round = Round::default();
+                self.backoff = new_backoff();
             }
             match result {
                 Ok(End::Closed) => return,
@@ -161,7 +163,9 @@ impl Task {
 
     /// Queues the updates of a stream, and sends their acknowledgements.
     async fn read(&mut self, member: &Arc<MemberChannel>, stream: &mut KeyStream) -> Result<End, Error> {
-        let (opened_at, first, mut is_opened) = (Instant::now(), self.offset, false);
+        let opened_at = Instant::now();
+        let first = self.offset;
+        let mut is_opened = false;
         // The member may have to catch up with the cluster first.
         let mut silent_at = opened_at + self.silence_max.max(FIRST_MESSAGE_TIMEOUT_MIN);
         loop {
@@ -230,7 +234,8 @@ impl Task {
             Message::Opened(_) => (None, None),
         };
         if let Some(event) = event {
-            let (epoch, revision) = (event.epoch, event.revision);
+            let epoch = event.epoch;
+            let revision = event.revision;
             self.rpc.revisions().observe(SeenRevision { epoch, revision });
             self.offset += weight(&event);
             let offset = self.offset;
@@ -253,7 +258,8 @@ impl Task {
     fn refresh_members(&mut self, member: &Arc<MemberChannel>) {
         while self.refreshing.try_join_next().is_some() {}
         if self.refreshing.is_empty() && self.rpc.is_refresh_due() {
-            let (rpc, member) = (Arc::clone(&self.rpc), Arc::clone(member));
+            let rpc = Arc::clone(&self.rpc);
+            let member = Arc::clone(member);
             self.refreshing.spawn(async move { rpc.refresh_members(&member).await });
         }
     }

@@ -99,7 +99,8 @@ impl Task {
             Ok(Delivery::Partial | Delivery::Dropped) => {}
             Ok(Delivery::Complete(position)) => {
                 if let Some(position) = position {
-                    let (epoch, revision) = (position.epoch, position.revision);
+                    let epoch = position.epoch;
+                    let revision = position.revision;
                     self.rpc.revisions().observe(SeenRevision { epoch, revision });
                 }
                 self.record_success(staleness.map(Duration::from_millis));
@@ -122,7 +123,9 @@ impl Task {
         let Some(stream) = self.stream.as_mut() else {
             return;
         };
-        (stream.has_received, self.refused_rounds, self.backoff) = (true, 0, new_backoff());
+        stream.has_received = true;
+        self.refused_rounds = 0;
+        self.backoff = new_backoff();
         let member = Arc::clone(stream.member());
         let lags = staleness.is_some_and(|staleness| staleness > STALENESS_MAX);
         if lags && !is_alone && stream.age() > STALENESS_MAX {

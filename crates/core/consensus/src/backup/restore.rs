@@ -70,7 +70,8 @@ impl SavedState {
             .state
             .into_upgraded()
             .into_restored(new.cluster_id, new.epoch, new.wall_ms);
-        let (position, membership) = (NewCluster::position(), new.membership()?);
+        let position = NewCluster::position();
+        let membership = new.membership()?;
         log.raise_feature_level(state.feature_level()).await?;
         let store = SnapshotCache::new(snapshots.clone());
         store.build(&state, Some(position), membership.clone()).await?;

@@ -41,7 +41,9 @@ impl Campaigns {
 
     /// Decides whether this member may campaign until the next tick.
     pub(super) fn tick(&mut self, consensus: &Consensus, topology: &Topology) {
-        let (timing, now, vote) = (consensus.timing, Instant::now(), consensus.newest_vote());
+        let timing = consensus.timing;
+        let now = Instant::now();
+        let vote = consensus.newest_vote();
         if self.vote.0 != vote {
             self.vote = (vote, now);
         }
@@ -70,7 +72,8 @@ impl Campaigns {
 
 /// Whether this member may miss a working leader by chance, would slow an election down, or would hand over afterwards.
 fn is_sick(consensus: &Consensus, topology: &Topology) -> bool {
-    let (own, leader) = (consensus.identity.member_id, consensus.leader());
+    let own = consensus.identity.member_id;
+    let leader = consensus.leader();
     let fitness = topology.fitness(own);
     // The last report of a failed leader is still good, and the members notice the failure at different times.
     let mut rivals = topology.rivals(own).filter(|(id, _)| Some(*id) != leader);

@@ -34,7 +34,8 @@ impl Consensus {
 impl Succession<'_> {
     /// Records that an operator has chosen the next leader, which then stays until its links get worse.
     pub fn note_chosen_leader(self, chosen: MemberId) {
-        let (term, chosen) = (self.consensus.cluster_view().term.get(), Some(chosen));
+        let term = self.consensus.cluster_view().term.get();
+        let chosen = Some(chosen);
         self.consensus
             .health
             .note_hand_over(HandOver { term, chosen, count: 0 }, Instant::now());
@@ -126,16 +127,16 @@ impl Succession<'_> {
                 .local_committed
                 .map(|last| last.index)
         };
-        let (mut required, mut next_required) = (committed(), (committed(), Instant::now()));
+        let mut required = committed();
+        let mut next_required = (committed(), Instant::now());
         loop {
             sleep_to_tick(TICK).await;
-            let (topology, last, now) = (
-                self.consensus.monitoring().topology(),
-                self.consensus.health.hand_over(),
-                Instant::now(),
-            );
+            let topology = self.consensus.monitoring().topology();
+            let last = self.consensus.health.hand_over();
+            let now = Instant::now();
             if now - next_required.1 >= CURRENT_WITHIN {
-                (required, next_required) = (next_required.0, (committed(), now));
+                required = next_required.0;
+                next_required = (committed(), now);
             }
             let is_current = |id: MemberId| {
                 let matched = self.consensus.member(id).and_then(|member| member.matched);
@@ -150,14 +151,15 @@ impl Succession<'_> {
             let note = |count| {
                 self.consensus
                     .health
-                    .note_hand_over(HandOver { term, chosen, count }, now)
+                    .note_hand_over(HandOver { term, chosen, count }, now);
             };
             match timer.decide(successor, last, now) {
                 Decision::Stay => {}
                 Decision::ResetPause => note(0),
                 Decision::HandOver(successor) => {
                     note(last.map_or(1, |(last, _)| last.count.saturating_add(1)));
-                    let (to, label) = (successor.id, self.consensus.label(successor.id));
+                    let to = successor.id;
+                    let label = self.consensus.label(successor.id);
                     tracing::warn!(%to, name = label.name(), "handing over leadership: {}", successor.reason);
                     self.consensus
                         .health

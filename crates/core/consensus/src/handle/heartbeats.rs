@@ -18,7 +18,8 @@ use crate::{health::Health, runtime::NodeRuntime, timing::Timing};
 pub(super) async fn run(raft: QuorateRaft, health: Arc<Health>, timing: Timing) {
     let mut metrics = raft.server_metrics();
     loop {
-        let (vote, mut since) = (metrics.borrow_watched().vote, Instant::now());
+        let vote = metrics.borrow_watched().vote;
+        let mut since = Instant::now();
         let mut is_paused = false;
         let leads = |now: &super::ServerMetrics| now.state == ServerState::Leader && now.vote == vote;
         while leads(&metrics.borrow_watched()) {
@@ -35,7 +36,8 @@ pub(super) async fn run(raft: QuorateRaft, health: Arc<Health>, timing: Timing) 
                 silence.min(since.elapsed()) >= patience
             };
             if changes {
-                (is_paused, since) = (!is_paused, Instant::now());
+                is_paused = !is_paused;
+                since = Instant::now();
             }
             health.heartbeats_paused.set(is_paused);
             if raft.trigger().heartbeat().await.is_err() {

@@ -55,10 +55,8 @@ impl Succession<'_> {
 
     async fn watch_leaders(self) -> Result<(), Fatal<TypeConfig>> {
         let follows = |metrics: &ServerMetrics| metrics.vote.committed && metrics.vote.leader_id.node_id != metrics.id;
-        let (silence_max, step) = (
-            self.consensus.timing.silence_max(),
-            self.consensus.timing.ping_interval(),
-        );
+        let silence_max = self.consensus.timing.silence_max();
+        let step = self.consensus.timing.ping_interval();
         loop {
             self.consensus.wait_server_metrics(follows).await;
             let vote = self.consensus.raft.server_metrics().borrow_watched().vote;
@@ -89,12 +87,14 @@ impl Succession<'_> {
 
     /// Waits until the process of `member` has ended. It must have been reachable before.
     async fn wait_process_ended(self, member: &Member) {
-        let (mut was_reachable, mut backoff) = (false, Backoff::new(RETRY_MIN, RETRY_MAX));
+        let mut was_reachable = false;
+        let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
         let mut address = self.consensus.membership().address_in_use(member);
         loop {
             let in_use = self.consensus.membership().address_in_use(member);
             if address != in_use {
-                (address, was_reachable) = (in_use, false);
+                address = in_use;
+                was_reachable = false;
             }
             let connecting = self
                 .consensus

@@ -24,7 +24,8 @@ impl Consensus {
 
     /// Waits until this member leads, and returns its leadership.
     pub async fn wait_elected(&self) -> Leadership {
-        let (mut metrics, mut progress) = (self.raft.server_metrics(), self.metrics());
+        let mut metrics = self.raft.server_metrics();
+        let mut progress = self.metrics();
         loop {
             if let Some(leadership) = self.own_leadership() {
                 return leadership;

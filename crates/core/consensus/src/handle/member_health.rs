@@ -40,7 +40,8 @@ impl Monitoring<'_> {
 
     /// Returns the health of all members, for the leader. A report is recent for `silence_max`.
     pub fn member_health(self, silence_max: Duration) -> BTreeMap<MemberId, MemberHealth> {
-        let (mut topology, waits) = (self.topology(), self.consensus.health.replication_waits());
+        let mut topology = self.topology();
+        let waits = self.consensus.health.replication_waits();
         topology.reports.retain(|_, report| report.age <= silence_max);
         let members = self.consensus.status().members.into_iter().map(|member| {
             let is_stalled = waits.get(&member.id).is_some_and(|wait| *wait > silence_max);
@@ -64,7 +65,8 @@ fn health_of(topology: &Topology, leader: MemberId, member: MemberId) -> MemberH
     let Some(report) = topology.reports.get(&member) else {
         return MemberHealth::Unknown;
     };
-    let (own, leading) = (topology.fitness(member), topology.fitness(leader));
+    let own = topology.fitness(member);
+    let leading = topology.fitness(leader);
     let worst_link = own.quorum_link.max(topology.link(leader, member));
     // If all disks are slow, a similar disk is still better than a silent voter.
     let slow_from = SLOW_SYNC.max(2 * leading.quorum_sync.unwrap_or_default());

@@ -345,7 +345,8 @@ pub(crate) fn member_summaries(membership: &Membership) -> Vec<MemberSummary> {
 }
 
 pub(crate) fn member_summary(membership: &Membership, id: u64) -> Option<MemberSummary> {
-    let (info, voters) = (membership.get_node(&id)?, membership.get_joint_config().last());
+    let info = membership.get_node(&id)?;
+    let voters = membership.get_joint_config().last();
     Some(MemberSummary {
         id: member_id(Some(id))?,
         name: info.name.clone(),

@@ -96,7 +96,8 @@ impl Monitoring<'_> {
 
     /// Returns for each healthy member the healthy members to which it has a good link, including itself.
     pub fn healthy_links(self) -> BTreeMap<MemberId, Vec<MemberId>> {
-        let (topology, mut faults) = (self.topology(), self.problems());
+        let topology = self.topology();
+        let mut faults = self.problems();
         faults.retain(|it| {
             matches!(
                 it.kind,
@@ -202,7 +203,9 @@ impl Monitoring<'_> {
 
     /// Updates the report and the conclusions of this member. Never returns.
     pub(super) async fn monitor(self) {
-        let (mut disk, mut commit, mut campaigns) = (DiskMonitor::default(), Stopwatch::default(), Campaigns::new());
+        let mut disk = DiskMonitor::default();
+        let mut commit = Stopwatch::default();
+        let mut campaigns = Campaigns::new();
         let own = self.consensus.identity.member_id;
         loop {
             let leader = self.active_leader();

@@ -128,7 +128,8 @@ impl Consensus {
         if Instant::now() >= deadline {
             return vec![Err(ProposeError::TimedOut); count];
         }
-        let (stamp, started) = (self.log_time(), Instant::now());
+        let stamp = self.log_time();
+        let started = Instant::now();
         let traces = commands.iter().filter_map(|command| command.trace.as_ref());
         let _spans: Vec<Span> = traces.map(TraceContext::commit_span).collect();
         let commands = commands.into_iter();
@@ -174,7 +175,8 @@ impl Consensus {
         }
         let decoded = Command::decode_authorized(command);
         let uncounted_len = decoded.as_ref().map_or(0, |(_, access)| access.uncounted_len());
-        let (len, decoded) = (command.len() - uncounted_len, decoded.map(|(command, _)| command));
+        let len = command.len() - uncounted_len;
+        let decoded = decoded.map(|(command, _)| command);
         let len_max = if decoded.as_ref().is_ok_and(Command::is_transaction) {
             TRANSACTION_LEN_MAX
         } else {

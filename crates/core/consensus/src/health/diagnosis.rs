@@ -111,7 +111,9 @@ impl Diagnosis<'_> {
         if callers.is_empty() || is_running {
             return None;
         }
-        let (name, callers, address) = (self.name(id), self.names(&callers), self.address(id));
+        let name = self.name(id);
+        let callers = self.names(&callers);
+        let address = self.address(id);
         let message = format!("{name} does not respond to {callers} at {address}");
         let advice = if self.knows_majority() {
             format!("check that {name} is running and that its host is reachable; replace {name} if it is lost")
@@ -128,7 +130,8 @@ impl Diagnosis<'_> {
         let is_replaced = self.topology.leader().is_some_and(|newest| newest.node_id != id.get());
         let disks_hang = report.commit_wait >= COMMIT_WAIT_SHOWN;
         (!is_replaced && (disks_hang || self.topology.is_stalled(id))).then(|| {
-            let (name, seconds) = (self.name(id), report.commit_wait.as_secs());
+            let name = self.name(id);
+            let seconds = report.commit_wait.as_secs();
             let message = format!("the leader {name} has committed none of its waiting entries for {seconds} s");
             let advice = "repair the links and disks of the voters: a majority has to receive and sync each entry";
             problem(ProblemKind::CommitStalled, Some(id), message, advice)
@@ -138,7 +141,8 @@ impl Diagnosis<'_> {
     fn stuck_replication(&self, id: MemberId) -> Option<Problem> {
         let wait = *self.replication_waits.get(&id)?;
         (wait >= REPLICATION_WAIT_SHOWN && self.topology.link(self.own, id).works()).then(|| {
-            let (name, seconds) = (self.name(id), wait.as_secs());
+            let name = self.name(id);
+            let seconds = wait.as_secs();
             let message = format!("{name} lacks committed entries, and has acknowledged none for {seconds} s");
             let advice =
                 format!("wait if {name} is receiving a snapshot; otherwise read the logs of {name} and of the leader");
@@ -212,7 +216,8 @@ impl Diagnosis<'_> {
     }
 
     fn link_problem(&self, fault: &LinkFault, state: LinkState) -> Problem {
-        let (name, peers) = (self.name(fault.member), self.names(&fault.peers));
+        let name = self.name(fault.member);
+        let peers = self.names(&fault.peers);
         // The cause of one faulty link may be at either end.
         let (culprit, links, place) = if fault.peers.len() > 1 {
             (

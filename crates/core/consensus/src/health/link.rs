@@ -154,7 +154,8 @@ impl LinkHistory {
         let failing_for = self.failing_since.get_or_insert(sent_at).elapsed();
         self.is_down = failing_for >= down_after * self.patience();
         self.working_since = None;
-        (self.long_messages.in_a_row, self.new_connections.in_a_row) = (0, 0);
+        self.long_messages.in_a_row = 0;
+        self.new_connections.in_a_row = 0;
     }
 
     /// Records the result of the test from `sent_at`. A failure counts only if short tests worked meanwhile.

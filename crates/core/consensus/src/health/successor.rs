@@ -34,7 +34,8 @@ pub(crate) fn choose_successor(
     leader: MemberId,
     is_current: impl Fn(MemberId) -> bool,
 ) -> Option<Successor> {
-    let (own, is_stalled) = (topology.fitness(leader), topology.is_stalled(leader));
+    let own = topology.fitness(leader);
+    let is_stalled = topology.is_stalled(leader);
     let successors = topology.rivals(leader).filter_map(|(id, fitness)| {
         let is_steady = |other| other != leader && topology.link(id, other) <= LinkState::Unsteady;
         let stall = (is_stalled && topology.voters.is_majority(is_steady)).then_some(Reason::CommitStalled);

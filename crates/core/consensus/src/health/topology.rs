@@ -198,7 +198,8 @@ impl Topology {
 
     /// Whether an election of `member` may be waiting for a disk. Disks that no majority needs do not count.
     pub(crate) fn are_disks_busy(&self, member: MemberId) -> bool {
-        let (voters, write_time) = (self.voters.voters(), self.write_time(member));
+        let voters = self.voters.voters();
+        let write_time = self.write_time(member);
         let mut reports = voters.iter().filter_map(|id| self.reports.get(id));
         reports.any(|report| !report.disk_wait.is_zero() && report.sync() <= write_time)
     }

@@ -52,9 +52,11 @@ fn open_through(connector: &Arc<dyn Connector>, address: &MemberAddress, wrap: f
         .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
         .keep_alive_timeout(KEEPALIVE_TIMEOUT)
         .keep_alive_while_idle(true);
-    let (connector, address) = (Arc::clone(connector), address.clone());
+    let connector = Arc::clone(connector);
+    let address = address.clone();
     endpoint.connect_with_connector_lazy(tower::service_fn(move |_uri: http::Uri| {
-        let (connecting, address) = (connector.connect(address.clone()), address.clone());
+        let connecting = connector.connect(address.clone());
+        let address = address.clone();
         async move {
             // tonic's own connect timeout is not used: its error cannot be distinguished from that of a running call.
             let connected = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await;

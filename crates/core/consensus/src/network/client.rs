@@ -475,7 +475,8 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let (leadership, last_log_id) = (vote.leader_id, snapshot.meta.last_log_id);
+        let leadership = vote.leader_id;
+        let last_log_id = snapshot.meta.last_log_id;
         let header = pb::install_snapshot_request::Part::Header(pb::install_snapshot_request::SnapshotHeader {
             vote: Some(wire::vote_to_wire(&vote)),
             chunk_count: snapshot.snapshot.chunk_count(),

@@ -76,10 +76,8 @@ impl Monitoring<'_> {
     /// Tests the link to `peer` within `limit`. The result is not recorded, so it has no effect on the leadership.
     pub(crate) async fn test_link_now(self, peer: &Member, limit: Duration) -> Result<(), String> {
         let connector = self.consensus.peer_channels().locator().connector_to_any();
-        let (address, padding) = (
-            self.consensus.membership().address_in_use(peer),
-            Bytes::from_static(&PADDING),
-        );
+        let address = self.consensus.membership().address_in_use(peer);
+        let padding = Bytes::from_static(&PADDING);
         let long = identify::send_identify(connector, &address, limit, pb::IdentifyRequest { padding });
         let (report, burst) = join(long, timeout(limit, self.send_burst(peer))).await;
         let report = report.map_err(|error| format!("a long message on a new connection fails: {error}"))?;
@@ -96,9 +94,11 @@ impl Monitoring<'_> {
 
     /// Sends short tests without pauses. Returns the state according to their round trips, unless one has failed.
     async fn send_burst(self, peer: &Member) -> Option<LinkState> {
-        let (mut history, mut shortest) = (LinkHistory::default(), Duration::MAX);
+        let mut history = LinkHistory::default();
+        let mut shortest = Duration::MAX;
         for count in 1..=BURST_TESTS_MAX {
-            let (request, sent_at) = (self.short_test(peer.id), Instant::now());
+            let request = self.short_test(peer.id);
+            let sent_at = Instant::now();
             // On the connection of the regular short tests, a burst would affect their round trips.
             let response = self.send_test(peer, ChannelPurpose::LongTests, request).await?;
             let round_trip = sent_at.elapsed();
@@ -112,9 +112,11 @@ impl Monitoring<'_> {
     }
 
     async fn send_short_tests(self, peer: &Member) {
-        let (health, timing) = (self.consensus.health(), self.consensus.timing());
+        let health = self.consensus.health();
+        let timing = self.consensus.timing();
         loop {
-            let (request, sent_at) = (self.short_test(peer.id), Instant::now());
+            let request = self.short_test(peer.id);
+            let sent_at = Instant::now();
             let tick = next_tick(timing.link_interval());
             let response = self.send_test(peer, ChannelPurpose::ShortTests, request).await;
             // Failed tests keep full intervals, which add up to the time after which the link is down.
@@ -230,7 +232,9 @@ fn gossip_from_wire(test: pb::LinkTest) -> Gossip {
     Gossip {
         reports: test.reports.into_iter().filter_map(report_from_wire).collect(),
         hand_over: test.hand_over.map(|last| {
-            let (term, chosen, count) = (last.term, member_id(Some(last.chosen_id)), last.count);
+            let term = last.term;
+            let chosen = member_id(Some(last.chosen_id));
+            let count = last.count;
             (HandOver { term, chosen, count }, from_ms(last.age_ms))
         }),
         lag: from_ms(test.lag_ms),
@@ -285,7 +289,8 @@ fn report_from_wire(report: pb::HealthReport) -> Option<(MemberId, Report)> {
         ids.into_iter()
             .filter_map(move |id| Some((member_id(Some(id))?, state)))
     });
-    let (term, node_id) = (report.leader_term, report.leader_id);
+    let term = report.leader_term;
+    let node_id = report.leader_id;
     let parsed = Report {
         age: from_ms(report.age_ms),
         links: links.collect(),

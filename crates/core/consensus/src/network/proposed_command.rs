@@ -46,7 +46,8 @@ impl From<Bytes> for ProposedCommand {
 
 impl ForwardedCommands {
     pub(crate) fn new(commands: Vec<ProposedCommand>) -> Self {
-        let (mut traced, mut spans) = (Vec::new(), Vec::new());
+        let mut traced = Vec::new();
+        let mut spans = Vec::new();
         for (index, trace) in (0..).zip(commands.iter().map(|command| command.trace.as_ref())) {
             let span = trace.map(TraceContext::forward_span);
             if let Some(context) = span.as_ref().and_then(TraceContext::of) {

@@ -130,7 +130,8 @@ fn entry_from_wire(entry: pb::Entry) -> Result<Entry, Malformed> {
         }
         pb::entry::Payload::Membership(membership) => EntryPayload::Membership(membership_from_wire(membership)?),
     };
-    let (wall_ms, cause) = (entry.wall_ms, cause_from_wire(&entry.cause)?);
+    let wall_ms = entry.wall_ms;
+    let cause = cause_from_wire(&entry.cause)?;
     let payload = Payload {
         content,
         wall_ms,

@@ -24,7 +24,8 @@ pub fn sleep_to_tick(period: Duration) -> Sleep {
 
 /// Returns the next multiple of `period` on the grid, which is at most `period` from now.
 pub(crate) fn next_tick(period: Duration) -> Instant {
-    let (origin, now) = (origin(), Instant::now());
+    let origin = origin();
+    let now = Instant::now();
     let phase = (now - origin).as_nanos() % period.as_nanos().max(1);
     now + period.saturating_sub(Duration::from_nanos(u64::try_from(phase).unwrap_or(0)))
 }

@@ -283,7 +283,7 @@ impl Cluster {
         for node in self.nodes.values_mut() {
             let consensus = node.consensus.clone();
             node.tasks.push(tokio::spawn(async move {
-                consensus.succession().run_leader_failover().await
+                consensus.succession().run_leader_failover().await;
             }));
         }
         eventually("connections of all members to the leader", || {

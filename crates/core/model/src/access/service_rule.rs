@@ -81,7 +81,9 @@ impl FromStr for Rule {
     fn from_str(text: &str) -> Result<Self, InvalidValue> {
         let cluster_actions = [ClusterAction::Read, ClusterAction::Manage, ClusterAction::ManageAccess];
         let mut words = text.split_ascii_whitespace();
-        let (first, pattern, rest) = (words.next().unwrap_or_default(), words.next(), words.next());
+        let first = words.next().unwrap_or_default();
+        let pattern = words.next();
+        let rest = words.next();
         let cluster = cluster_actions.into_iter().find(|action| action.as_str() == first);
         let service = RuleAction::ALL.into_iter().find(|action| action.as_str() == first);
         match (cluster, service, pattern, rest) {

@@ -83,7 +83,8 @@ impl CheckOptions {
 impl CheckTimeout {
     /// Creates it from milliseconds.
     pub fn from_ms(ms: u64) -> Result<Self, InvalidValue> {
-        let (min, max) = (limits::CHECK_TIMEOUT_MS_MIN, limits::CHECK_INTERVAL_MS_MAX);
+        let min = limits::CHECK_TIMEOUT_MS_MIN;
+        let max = limits::CHECK_INTERVAL_MS_MAX;
         let timeout = (min..=max).contains(&ms).then_some(Self(ms));
         timeout.ok_or_else(|| InvalidValue::new("timeout of a probe", format!("{ms} ms is not one of {min}–{max}")))
     }

@@ -58,12 +58,14 @@ impl Default for PaceParts {
 impl Pace {
     /// Validates the fields.
     pub fn new(parts: PaceParts) -> Result<Self, InvalidValue> {
-        let (interval_min, interval_max) = (limits::CHECK_INTERVAL_MS_MIN, limits::CHECK_INTERVAL_MS_MAX);
+        let interval_min = limits::CHECK_INTERVAL_MS_MIN;
+        let interval_max = limits::CHECK_INTERVAL_MS_MAX;
         let interval_ms = within("interval_ms", parts.interval_ms, interval_min, interval_max)?;
         let timeout_min = limits::CHECK_TIMEOUT_MS_MIN;
         let timeout_ms = within("timeout_ms", parts.timeout_ms, timeout_min, parts.interval_ms)?;
         let streak = |what, results: u32| within(what, results, 1, limits::CHECK_STREAK_MAX.into());
-        let (rise, fall) = (streak("rise", parts.rise)?, streak("fall", parts.fall)?);
+        let rise = streak("rise", parts.rise)?;
+        let fall = streak("fall", parts.fall)?;
         Ok(Self {
             interval_ms,
             timeout_ms,

@@ -131,10 +131,8 @@ fn health_from_votes(before: Health, votes: &[(MemberId, Verdict)], assigned: &[
     };
     // With fewer members than the quorum, all of them have to agree.
     let needed = usize::from(vantage.quorum()).min(assigned.len());
-    let (good, critical) = (
-        count(Verdict::Passing) + count(Verdict::Warning),
-        count(Verdict::Critical),
-    );
+    let good = count(Verdict::Passing) + count(Verdict::Warning);
+    let critical = count(Verdict::Critical);
     if good + critical == 0 {
         before
     } else if critical >= needed {

@@ -86,7 +86,8 @@ fn text(bytes: &[u8]) -> &str {
 impl PackedEntry {
     /// Packs an entry with two facts about its history, which [`PackedEntry::history`] returns.
     pub fn new(entry: &KeyEntry, since: Revision, is_lock: bool) -> Self {
-        let (name, comment) = (entry.key.name.as_str(), entry.stamp.comment.as_str());
+        let name = entry.key.name.as_str();
+        let comment = entry.stamp.comment.as_str();
         let namespace = match entry.key.namespace.as_str() {
             NamespaceName::DEFAULT => "",
             other => other,
@@ -290,7 +291,9 @@ impl fmt::Debug for PackedEntry {
 
 impl Numbers {
     fn of(entry: &KeyEntry, since: Revision, is_lock: bool) -> Self {
-        let (mut numbers, stamp, revision) = (Self::default(), &entry.stamp, entry.revision().get());
+        let mut numbers = Self::default();
+        let stamp = &entry.stamp;
+        let revision = entry.revision().get();
         let bit = |bit: u64, is_set: bool| if is_set { bit } else { 0 };
         let mut set = |field: Field, number: u64| numbers.0[field as usize] |= number;
         set(Field::Bits, bit(IS_LOCK, is_lock));
@@ -336,7 +339,9 @@ impl Numbers {
 
     /// Also returns the bytes after the numbers.
     fn read(mut present: u16, bytes: &[u8]) -> (Self, &[u8]) {
-        let (mut numbers, mut len, mut shift) = (Self::default(), 0_usize, 0_u32);
+        let mut numbers = Self::default();
+        let mut len = 0_usize;
+        let mut shift = 0_u32;
         while present != 0 {
             let byte = bytes[len];
             numbers.0[present.trailing_zeros() as usize] |= u64::from(byte & 0x7f) << shift;

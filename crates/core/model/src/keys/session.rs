@@ -36,9 +36,13 @@ impl ConsulSessionId {
 
 impl fmt::Display for ConsulSessionId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (high, low) = (self.nonce, self.lease.get());
-        let (first, second, third) = (high >> 32, (high >> 16) & 0xFFFF, high & 0xFFFF);
-        let (fourth, fifth) = (low >> 48, low & 0xFFFF_FFFF_FFFF);
+        let high = self.nonce;
+        let low = self.lease.get();
+        let first = high >> 32;
+        let second = (high >> 16) & 0xFFFF;
+        let third = high & 0xFFFF;
+        let fourth = low >> 48;
+        let fifth = low & 0xFFFF_FFFF_FFFF;
         write!(f, "{first:08x}-{second:04x}-{third:04x}-{fourth:04x}-{fifth:012x}")
     }
 }

@@ -140,7 +140,8 @@ impl<'a> Hop<'a> {
     }
 
     async fn evaluate(&self, response: Response<Incoming>) -> Result<Step<'a>, ProbeFailure> {
-        let (parts, status) = (self.probe.parts(), response.status().as_u16());
+        let parts = self.probe.parts();
+        let status = response.status().as_u16();
         let output = format!("HTTP {status}");
         let is_redirect = self.options.follows_redirects && matches!(status, 301..=303 | 307 | 308);
         if let Some(location) = response.headers().get(header::LOCATION).filter(|_| is_redirect) {

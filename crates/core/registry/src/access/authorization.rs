@@ -142,7 +142,8 @@ impl CallerRegistry {
         deadline: &Deadline,
     ) -> Result<(), Error> {
         let readable = self.grants(&self.shared.consensus.view()).readable();
-        let (mut visible, mut hidden) = (Needs::default(), Needs::default());
+        let mut visible = Needs::default();
+        let mut hidden = Needs::default();
         for (service, permission) in found {
             let needs = if readable.contains(&service) {
                 &mut visible

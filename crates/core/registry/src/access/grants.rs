@@ -109,7 +109,8 @@ impl Grants {
         let visible = guards.into_iter().filter(|guard| readable.shows_guard(&guard.scope));
         let visible = visible.map(|mut guard| {
             if !readable.shows_guard_counts(&guard.scope) {
-                (guard.suspect, guard.leased) = (0, 0);
+                guard.suspect = 0;
+                guard.leased = 0;
             }
             guard
         });

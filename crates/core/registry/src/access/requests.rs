@@ -82,7 +82,8 @@ impl Registry {
     /// The time until such a token expires, if it does. The error is the reason why it is not valid now.
     pub fn token_validity(&self, bearer: &str) -> Result<Option<Duration>, String> {
         let caller = self.authenticate_by_default(bearer, RequestSource::default());
-        let (state, now_ms) = (self.shared.consensus.view(), self.shared.clock.wall_ms());
+        let state = self.shared.consensus.view();
+        let now_ms = self.shared.clock.wall_ms();
         (caller.grants(state.access(), now_ms)).map_err(|problem| problem.to_string())?;
         let expires_at_ms = caller.expires_at_ms(state.access());
         Ok(expires_at_ms.map(|at_ms| Duration::from_millis(at_ms.saturating_sub(now_ms))))
@@ -300,7 +301,8 @@ impl AccessRequests<'_> {
         replaces: bool,
         time_left: Duration,
     ) -> Result<WithHeader<(Token, Effect)>, Error> {
-        let (hash, deadline) = (hash_imported(secret), self.registry.shared.deadline(time_left));
+        let hash = hash_imported(secret);
+        let deadline = self.registry.shared.deadline(time_left);
         // Repeats until the deadline while concurrent requests import the same secret first.
         loop {
             let permission = Permission::Cluster(ClusterAction::ManageAccess);

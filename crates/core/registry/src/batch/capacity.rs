@@ -24,7 +24,8 @@ pub(crate) async fn reject_without_capacity<Q: ConsensusApi>(
         return Ok((mutations, BatchOutcomes::new()));
     }
     let ReadView { state, .. } = reader.read(Consistency::Linearizable, deadline).await?;
-    let (mut accepted, mut refused) = (Entry::with_capacity(mutations.len()), BatchOutcomes::new());
+    let mut accepted = Entry::with_capacity(mutations.len());
+    let mut refused = BatchOutcomes::new();
     for (position, mutation) in mutations {
         match check(&state, &mutation) {
             Ok(()) => accepted.push((position, mutation)),

@@ -87,7 +87,8 @@ impl BatchRun {
             .into_iter()
             .map(|(position, len)| (position, Err(Error::TooLarge { len, max })));
         self.outcomes.extend(too_large);
-        let (is_only_entry, mut blocked_by) = (waves.iter().flatten().count() == 1, None);
+        let is_only_entry = waves.iter().flatten().count() == 1;
+        let mut blocked_by = None;
         for wave in waves {
             if let Some(error) = &blocked_by {
                 let skipped = wave.into_iter().flatten();
@@ -150,7 +151,8 @@ impl<Q: ConsensusApi, A: AuthorizeItems> BatchContext<'_, Q, A> {
             {
                 match self.authorizer.authorize(again, true).await {
                     Ok(authorized) => {
-                        (items, access) = (authorized.accepted, authorized.access);
+                        items = authorized.accepted;
+                        access = authorized.access;
                         refused.extend(authorized.refused);
                         continue;
                     }

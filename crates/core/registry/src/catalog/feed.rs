@@ -85,7 +85,8 @@ impl ServiceFeed {
     /// The services of a namespace that may differ from a state, regardless of permissions. One ordered pass finds the
     /// unchanged services.
     fn differences(&self, catalog: &ReadableCatalog, namespace: &NamespaceName) -> Vec<ServiceKey> {
-        let (state, mut differences) = (&catalog.state, Vec::new());
+        let state = &catalog.state;
+        let mut differences = Vec::new();
         let first = ServiceKey {
             namespace: namespace.clone(),
             service: ServiceName::lowest(),
@@ -117,7 +118,8 @@ impl ServiceFeed {
     pub fn compare(&mut self, catalog: &ReadableCatalog, key: &ServiceKey) -> Option<ChangedService> {
         self.outdated.remove(key);
         self.versions.remove(key);
-        let (service, states) = (catalog.state.service(key)?, catalog.state.effective_states(key));
+        let service = catalog.state.service(key)?;
+        let states = catalog.state.effective_states(key);
         let version = Version {
             service: Arc::downgrade(&service),
             states: states.clone(),

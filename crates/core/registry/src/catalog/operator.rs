@@ -43,10 +43,8 @@ impl OperatorRequests<'_> {
         force: bool,
         time_left: Duration,
     ) -> Result<WithHeader<Effect>, Error> {
-        let (deadline, set_at_ms) = (
-            self.registry.shared.deadline(time_left),
-            self.registry.shared.clock.wall_ms(),
-        );
+        let deadline = self.registry.shared.deadline(time_left);
+        let set_at_ms = self.registry.shared.clock.wall_ms();
         let command = Command::SetOverride {
             spec,
             expires_after,
@@ -121,12 +119,11 @@ impl OperatorRequests<'_> {
         consistency: Consistency,
         time_left: Duration,
     ) -> Result<WithHeader<OverridePage>, Error> {
-        let (size_max, consensus) = (
-            self.registry.shared.limits.page_size_max,
-            &self.registry.shared.consensus,
-        );
+        let size_max = self.registry.shared.limits.page_size_max;
+        let consensus = &self.registry.shared.consensus;
         let permission = service.map_or(Permission::Token, |service| {
-            let (namespace, service) = (namespace.clone(), service.clone());
+            let namespace = namespace.clone();
+            let service = service.clone();
             read_service(&ServiceKey { namespace, service })
         });
         self.registry

@@ -69,7 +69,8 @@ impl CallerRegistry {
     /// Records in the audit that the request is refused with `error`, and returns it. `target` is what it needed.
     #[boxed]
     pub async fn refuse(&self, target: &str, error: Error, time_left: Duration) -> Error {
-        let (now_ms, deadline) = (self.shared.clock.wall_ms(), self.deadline(time_left));
+        let now_ms = self.shared.clock.wall_ms();
+        let deadline = self.deadline(time_left);
         let target = || vec![target.to_owned()];
         match self.shared.audit.begin(&self.caller, now_ms, target, &deadline).await {
             Ok(audit) => {

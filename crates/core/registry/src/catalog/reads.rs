@@ -107,6 +107,7 @@ impl CallerRegistry {
             peer: security.peer_listener(),
             plain_text_peers: plain_text_peers.map(|member| member.id).collect(),
         };
+        let monitoring = consensus.monitoring();
         let value = NodeStatus {
             role,
             ready: readiness.is_ready(),
@@ -116,11 +117,8 @@ impl CallerRegistry {
             services: state.all_services().len(),
             instances: state.instance_count(),
             members,
-            read_only: consensus.monitoring().read_only_reason(),
-            free_disk_bytes: consensus
-                .monitoring()
-                .disk_space(own)
-                .and_then(|space| space.free_bytes),
+            read_only: monitoring.read_only_reason(),
+            free_disk_bytes: monitoring.disk_space(own).and_then(|space| space.free_bytes),
             backup_age_ms: state
                 .last_backup_ms()
                 .map(|at_ms| clock.wall_ms().saturating_sub(at_ms)),
@@ -135,20 +133,24 @@ impl CallerRegistry {
             zones: Vec::new(),
             has_details: true,
         };
-        let value = if self.members().may_read_cluster() {
-            let mut problems = self.shared.problems(&value);
-            problems.extend(self.access().token_problems());
-            problems.extend(self.reads().service_problems());
-            let zones = self.shared.zone_survival(&value, &problems);
-            NodeStatus {
-                problems,
-                zones,
-                ..value
-            }
-        } else {
-            value.without_details()
-        };
+        let value = self.with_details(value);
         WithHeader { header, value }
+    }
+
+    /// Adds the problems and the zones if the caller may read the cluster, and removes all details otherwise.
+    fn with_details(&self, status: NodeStatus) -> NodeStatus {
+        if !self.members().may_read_cluster() {
+            return status.without_details();
+        }
+        let mut problems = self.shared.problems(&status);
+        problems.extend(self.access().token_problems());
+        problems.extend(self.reads().service_problems());
+        let zones = self.shared.zone_survival(&status, &problems);
+        NodeStatus {
+            problems,
+            zones,
+            ..status
+        }
     }
 
     /// What this member measures. Requires the permission to read the cluster.

@@ -177,7 +177,8 @@ fn find(
         let instances = service.instances_after(after.map(|after| &after.id));
         instances.map(move |instance| (instance, Rc::clone(&states)))
     });
-    let (mut found, mut examined) = (FoundInstances::default(), examined.enumerate().peekable());
+    let mut found = FoundInstances::default();
+    let mut examined = examined.enumerate().peekable();
     while let Some((before, (instance, states))) = examined.next() {
         let mut addresses = instance.spec().endpoints().iter().map(|endpoint| &endpoint.address);
         if search

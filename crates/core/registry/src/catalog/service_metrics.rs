@@ -68,7 +68,9 @@ impl CatalogReads<'_> {
         let start = page.after.clone().map_or(start.clone(), |after| after.max(start));
         self.registry
             .read(permission, Consistency::Stale, time_left, |state, grants| {
-                let (readable, mut found, mut examined) = (grants.readable(), ServiceMetricsPage::default(), 0);
+                let readable = grants.readable();
+                let mut found = ServiceMetricsPage::default();
+                let mut examined = 0;
                 let keys = listed_from(state, start).take_while(|key| scope.is_none_or(|scope| scope.covers(key)));
                 let keys = keys.filter(|key| Some(*key) > page.after.as_ref() && readable.contains(key));
                 let mut keys = keys.peekable();

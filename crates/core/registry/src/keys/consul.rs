@@ -70,7 +70,8 @@ impl KeyRequests<'_> {
         consistency: Consistency,
         time_left: Duration,
     ) -> Result<WithHeader<Evaluation>, Error> {
-        let (verbs, deadline) = (self.verbs(verbs, true), self.registry.shared.deadline(time_left));
+        let verbs = self.verbs(verbs, true);
+        let deadline = self.registry.shared.deadline(time_left);
         let (view, _) = (self
             .registry
             .authorize_read(Needs::of_verbs(&verbs), consistency, &deadline))
@@ -223,7 +224,8 @@ impl ReadableKeys {
 
     /// Calls `read` with the keys of a scope that the caller may read, in order.
     pub fn list<T>(&self, scope: &KeyScope, read: impl FnOnce(&mut dyn Iterator<Item = &PackedEntry>) -> T) -> T {
-        let (store, visible) = (self.state.keys(), self.visible(scope));
+        let store = self.state.keys();
+        let visible = self.visible(scope);
         read(&mut visible.iter().flat_map(|it| store.list(it, None)))
     }
 

@@ -38,10 +38,8 @@ impl KeyRequests<'_> {
             remove_after: RemoveAfter::default_for(ttl),
             granted_at_ms: self.registry.shared.clock.wall_ms(),
         };
-        let (command, deadline) = (
-            Command::GrantStrictLease(grant, lock_delay),
-            self.registry.shared.deadline(time_left),
-        );
+        let command = Command::GrantStrictLease(grant, lock_delay);
+        let deadline = self.registry.shared.deadline(time_left);
         let granted = self.registry.leases().grant(&command, time_left).await?;
         if granted.value.effect == Effect::Unchanged {
             let renewals = self
@@ -73,7 +71,8 @@ impl KeyRequests<'_> {
         } else {
             matches!(refusal, Error::Rejected(Rejection::Keys(KeyRejection::Held { .. }))).then_some(Duration::ZERO)?
         };
-        let (registry, key) = (self.registry.clone(), key.clone());
+        let registry = self.registry.clone();
+        let key = key.clone();
         Some(async move { registry.keys().wait_until_free(&key, lease, delay).await })
     }
 

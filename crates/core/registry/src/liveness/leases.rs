@@ -142,7 +142,8 @@ impl LeaseRequests<'_> {
         let Some(record) = existing.filter(|record| is_unchanged(record)) else {
             return Ok(None);
         };
-        let (header, lease) = (self.registry.header(&view), record.lease());
+        let header = self.registry.header(&view);
+        let lease = record.lease();
         let value = Granted {
             id: lease.id,
             ttl: lease.ttl,

@@ -31,7 +31,9 @@ impl AccessRequests<'_> {
     /// Returns their number.
     pub async fn end_sessions(self, token: TokenId, all: bool, time_left: Duration) -> Result<WithHeader<u64>, Error> {
         let deadline = self.registry.shared.deadline(time_left);
-        let (mut after, mut value, mut started_at) = (None, 0_u64, None);
+        let mut after = None;
+        let mut value = 0_u64;
+        let mut started_at = None;
         loop {
             let command = Command::EndLeases(EndLeases { token, all, after });
             let step = self

@@ -121,7 +121,8 @@ impl LookupRequests<'_> {
         })?;
 
         let operable = grants.operable();
-        let (mut page, mut members) = (Page::new(query.page.size), Vec::new());
+        let mut page = Page::new(query.page.size);
+        let mut members = Vec::new();
         for (member, response) in self.query_members(&query, &operable, &deadline).await {
             let observation = response.map(|records| {
                 page.add(records.records, records.has_more);
@@ -129,7 +130,9 @@ impl LookupRequests<'_> {
             });
             members.push((member, observation));
         }
-        let (mut callers, next, readable) = (Vec::new(), page.next(), grants.readable());
+        let mut callers = Vec::new();
+        let next = page.next();
+        let readable = grants.readable();
         for record in page.into_records() {
             let (name_source, name) = self.name_of(&record, &view.state, &readable).await;
             let is_missing = matches!(&record.scope, WatchScope::Service(key) if view.state.service(key).is_none());
@@ -140,7 +143,8 @@ impl LookupRequests<'_> {
                 is_service_missing: is_missing,
             });
         }
-        let (header, value) = (self.registry.header(&view), CallerPage { callers, members, next });
+        let header = self.registry.header(&view);
+        let value = CallerPage { callers, members, next };
         Ok(WithHeader { header, value })
     }
 
@@ -151,7 +155,8 @@ impl LookupRequests<'_> {
         operable: &ReadableServices,
         deadline: &Deadline,
     ) -> Vec<(MemberId, Option<CallerRecords>)> {
-        let (consensus, deadline) = (&self.registry.shared.consensus, &deadline.at_most(MEMBER_TIMEOUT));
+        let consensus = &self.registry.shared.consensus;
+        let deadline = &deadline.at_most(MEMBER_TIMEOUT);
         let own_id = consensus.identity().member_id;
         let mut members: Vec<_> = consensus.status().members.iter().map(|member| member.id).collect();
         // A member that is joining does not know its own membership yet.
@@ -181,7 +186,8 @@ impl LookupRequests<'_> {
         let Some(address) = record.address else {
             return (NameSource::Address, "unknown".to_owned());
         };
-        let (addresses, clock) = (&self.registry.shared.addresses, &*self.registry.shared.clock);
+        let addresses = &self.registry.shared.addresses;
+        let clock = &*self.registry.shared.clock;
         // With several services on a host, the address does not show which of them has called.
         match addresses.services_at(address, state.clone(), clock).await.as_slice() {
             [only] if readable.contains(only) && only.namespace == *record.scope.namespace() => {

@@ -101,7 +101,10 @@ fn position(record: &CallerRecord) -> u64 {
         WatchScope::Namespace(_) => ("", ""),
     };
     let address = record.address.map_or_default(|it| it.to_string());
-    let (api, version, token, client) = (&record.api, &record.version, &record.token, &record.client);
+    let api = &record.api;
+    let version = &record.version;
+    let token = &record.token;
+    let client = &record.client;
     let fields: [&str; 7] = [service, prefix, api, version, &address, token, client];
     // UTF-8 never contains the separator.
     let hash = digest(&SHA256, &fields.map(str::as_bytes).join(&0xff));

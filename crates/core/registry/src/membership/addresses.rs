@@ -75,7 +75,8 @@ impl Membership {
         }
         let status = self.consensus.status();
         let reports = self.consensus.membership().member_reports();
-        let (mut changes, mut problems) = (Changes::new(), Vec::new());
+        let mut changes = Changes::new();
+        let mut problems = Vec::new();
         for (member, advertised) in moved_members(&self.rules(&status), &reports) {
             match self.check_move(member, advertised, reports[&member.id].run_id).await {
                 Ok(()) => drop(changes.insert(member.id, advertised.clone())),
@@ -151,7 +152,8 @@ impl Membership {
     /// Checks that the process `run_id` of a member responds at the peer address that it advertises, and no other
     /// process responds as the member at the recorded one.
     async fn check_move(&self, member: &Member, advertised: &Addresses, run_id: Option<RunId>) -> Result<(), String> {
-        let (id, recorded) = (member.label(), &member.info.peer_address);
+        let id = member.label();
+        let recorded = &member.info.peer_address;
         if advertised.peer == *recorded {
             return Ok(());
         }
@@ -178,7 +180,8 @@ impl Membership {
 
     /// Checks the addresses that an operator sets for a member. A member that is not running can have any.
     async fn check_update(&self, member: &Member, requested: &Addresses, runs: bool) -> Result<(), String> {
-        let (id, peer) = (member.label(), &requested.peer);
+        let id = member.label();
+        let peer = &requested.peer;
         let report = match self.report_at(peer).await {
             Ok(report) => report,
             Err(problem) if runs => {
@@ -219,7 +222,8 @@ impl Membership {
         deadline: &Deadline,
     ) -> Result<(), ChangeFailure> {
         self.catch_up(deadline).await?;
-        let (reserved, nonce) = (reservation_nonce(from), reservation_nonce(to));
+        let reserved = reservation_nonce(from);
+        let nonce = reservation_nonce(to);
         if reserved != nonce && self.consensus.view().nonce_of(id) == Some(reserved) {
             self.propose_member(&Command::ClaimMember { id, reserved, nonce }, deadline)
                 .await?;
@@ -276,7 +280,8 @@ fn drop_refused(members: &[Member], changes: &mut Changes) -> Vec<String> {
 }
 
 fn set_addresses(info: &mut MemberInfo, Addresses { peer, client }: &Addresses) {
-    (info.peer_address, info.client_address) = (peer.clone(), client.clone());
+    info.peer_address = peer.clone();
+    info.client_address = client.clone();
 }
 
 /// Returns the members with `changes` applied.

@@ -68,7 +68,8 @@ impl Membership {
             Some(leader) if leader == member_id => self.admit_as_leader(applicant, deadline).await,
             Some(leader) if applicant.quota > 0 => self.forward_to_leader(leader, applicant, deadline).await,
             Some(leader) => {
-                let (leader, own) = (self.consensus.label(leader), self.consensus.label(member_id));
+                let leader = self.consensus.label(leader);
+                let own = self.consensus.label(member_id);
                 Err(retry(format!("member {leader} is the leader, not member {own}")))
             }
             None => Err(retry(format!("there is no leader at present; {NO_QUORUM_ADVICE}"))),
@@ -218,7 +219,7 @@ impl Membership {
     pub(super) async fn propose_member(&self, command: &Command, deadline: &Deadline) -> Result<MemberId, JoinError> {
         let encoded = command.encode().map_err(|error| retry(error.to_string()))?;
         // The same nonce gets the same id.
-        let applied = self.route.propose(encoded.into(), Retry::Idempotent, deadline).await;
+        let applied = self.route.propose(encoded, Retry::Idempotent, deadline).await;
         let outcome = applied.map_err(|error: Error| retry(error.to_string()))?.outcome;
         if let Outcome::MemberAllocated(id) = outcome {
             return Ok(id);
@@ -437,7 +438,8 @@ fn address_conflict(other: &Member, info: &MemberInfo) -> Option<String> {
         ("client", &other.info.client_address, &info.client_address),
     ];
     let (kind, address, _) = addresses.into_iter().find(|(_, others, own)| others == own)?;
-    let (id, label) = (other.id, other.label());
+    let id = other.id;
+    let label = other.label();
     Some(format!(
         "the {kind} address {address} belongs to member {label}: if that member is lost for good, start this node with \
          --replace {id}, or remove the member first with `quorate member remove {id}`; otherwise use another address"

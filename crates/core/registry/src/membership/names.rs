@@ -19,14 +19,16 @@ impl Membership {
             return Ok(());
         }
         let _guard = self.change_lock.lock().await;
-        let (status, mut reports) = (self.consensus.status(), self.consensus.membership().member_reports());
+        let status = self.consensus.status();
+        let mut reports = self.consensus.membership().member_reports();
         if status.role != Role::Leader
             || self.consensus.membership().is_joint()
             || self.rules(&status).cannot_commit().is_some()
         {
             return Ok(());
         }
-        let (mut members, mut changes) = (status.members, BTreeMap::new());
+        let mut members = status.members;
+        let mut changes = BTreeMap::new();
         for member in &mut members {
             let Some(report) = reports.remove(&member.id) else {
                 continue;

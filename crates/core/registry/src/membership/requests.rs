@@ -126,7 +126,9 @@ impl MemberRequests<'_> {
         if !self.may_read_cluster() {
             value.snapshot_percentages.clear();
             for member in &mut value.members {
-                (member.matched, member.last_heard, member.free_disk_bytes) = (None, None, None);
+                member.matched = None;
+                member.last_heard = None;
+                member.free_disk_bytes = None;
             }
         }
         Ok(self.with_leader_header(value))
@@ -249,7 +251,8 @@ impl MemberRequests<'_> {
             return Ok((self.with_leader_header(value), warnings));
         }
         // The next reads on this member should report the new leader.
-        let (consensus, id) = (&self.registry.shared.consensus, value.member_id);
+        let consensus = &self.registry.shared.consensus;
+        let id = value.member_id;
         let followed = consensus.wait_leader_matches(|leader| leader == Some(id));
         let _in_time = deadline.wait_for(followed).await;
         // Headers learn of a new leader a moment later, and this one must not contradict its response.

@@ -135,7 +135,8 @@ impl MembershipRules<'_> {
         }
         let mut voters = self.voters();
         if voters == [old] {
-            let (old, new) = (old_member.label(), new_member.label());
+            let old = old_member.label();
+            let new = new_member.label();
             return Decision::Refuse(format!(
                 "member {old} is the only voter, and no other member could take over: promote member {new} first, then \
                  remove member {old}"
@@ -214,7 +215,8 @@ impl MembershipRules<'_> {
         let silent: Vec<_> = silent
             .map(|voter| (self.label(*voter), self.time_since_response(*voter)))
             .collect();
-        let (of, needed) = (voters.len(), voters.len() / 2 + 1);
+        let of = voters.len();
+        let needed = voters.len() / 2 + 1;
         (of - silent.len() < needed).then_some(VoterShortage { needed, of, silent })
     }
 

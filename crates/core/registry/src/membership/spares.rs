@@ -80,7 +80,8 @@ impl Spares {
     }
 
     async fn step(&mut self) -> Result<(), String> {
-        let (consensus, now) = (&self.membership.consensus, self.membership.clock.now());
+        let consensus = &self.membership.consensus;
+        let now = self.membership.clock.now();
         let previous = self.pending.take();
         // Observations continue while an operator's change holds the lock.
         let lock = self.membership.change_lock.try_lock();
@@ -89,7 +90,8 @@ impl Spares {
         let has_spare = status.members.iter().any(|it| it.info.target_role == TargetRole::Spare);
         if status.role != Role::Leader || !has_spare {
             self.history.reset_times();
-            (self.blocked, self.unusable) = (None, Vec::new());
+            self.blocked = None;
+            self.unusable = Vec::new();
             return Ok(());
         }
         let rules = self.membership.rules(&status);
@@ -114,7 +116,8 @@ impl Spares {
                 } else if pending.is_none() && now >= self.next_test_at {
                     drop(lock);
                     self.next_test_at = now + TEST_INTERVAL;
-                    let (term, index) = (status.term, self.commit_test_entry(exchange.cause).await?);
+                    let term = status.term;
+                    let index = self.commit_test_entry(exchange.cause).await?;
                     self.pending = Some(PendingExchange { exchange, term, index });
                 } else {
                     self.pending = pending;
@@ -140,7 +143,8 @@ impl Spares {
 
     async fn exchange(&self, exchange: Exchange, judged: &Status) -> Result<(), String> {
         let consensus = &self.membership.consensus;
-        let (voter, spare) = (consensus.label(exchange.voter), consensus.label(exchange.spare));
+        let voter = consensus.label(exchange.voter);
+        let spare = consensus.label(exchange.spare);
         let result = consensus.membership().exchange(exchange, judged, CHANGE_TIMEOUT).await;
         // After a timeout, the first entry is in the log, and the promoter finishes the change.
         let has_begun = consensus

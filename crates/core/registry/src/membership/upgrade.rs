@@ -53,7 +53,8 @@ impl Membership {
 
     /// The same, but waits at most `limit` for a member.
     pub(crate) async fn versions_within(&self, limit: Duration) -> Vec<MemberVersion> {
-        let (members, limit) = (self.consensus.status().members, limit.min(QUERY_TIMEOUT));
+        let members = self.consensus.status().members;
+        let limit = limit.min(QUERY_TIMEOUT);
         join_all(members.iter().map(|member| self.version_of(member, limit))).await
     }
 

@@ -125,7 +125,7 @@ impl Registry {
                 let record = RecordedUse::ClientBound(bound.seconds.load(Ordering::Relaxed));
                 if let Ok(command) = Command::RecordUse(record).encode() {
                     let deadline = shared.deadline(RECORD_INTERVAL);
-                    drop(shared.route.propose(command.into(), Retry::Idempotent, &deadline).await);
+                    drop(shared.route.propose(command, Retry::Idempotent, &deadline).await);
                 }
             }
         };

@@ -37,7 +37,8 @@ impl CallerRegistry {
 impl PropagationRequests<'_> {
     /// The watchers that a change of an override waits for. That of a copy does not concern mirrors.
     pub fn scope_of_override(self, target: &AnyOverrideTarget) -> WrittenScope {
-        let (scope, state) = (WatchScope::from(target), self.registry.shared.consensus.view());
+        let scope = WatchScope::from(target);
+        let state = self.registry.shared.consensus.view();
         if let AnyOverrideTarget::InstanceOrZone(OverrideTarget::Disable { key } | OverrideTarget::Weight { key }) =
             target
             && state.instance(key).is_some_and(|it| it.origin().is_some())

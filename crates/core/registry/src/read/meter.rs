@@ -62,7 +62,8 @@ async fn run(reader: Reader<impl ConsensusApi>, readiness: Readiness) {
 /// Measures once, and returns the start of the next measurement. A failure needs no handling: the reported staleness
 /// grows, and readiness ends.
 async fn measure(reader: &Reader<impl ConsensusApi>, slow_count: &mut u8) -> Instant {
-    let (consensus, started_at) = (&reader.consensus, Instant::now());
+    let consensus = &reader.consensus;
+    let started_at = Instant::now();
     let mut next_at = started_at + MEASUREMENT_INTERVAL;
     let slow_before = std::mem::replace(slow_count, SLOW_MAX);
     let Some(leader) = consensus.leader() else {

@@ -28,7 +28,9 @@ impl LeaderRequests {
 
     /// Records that requests of the leader arrive.
     pub(crate) fn note(&mut self, now: Duration) {
-        (self.last, self.since, self.is_logged) = (Some(now), now, false);
+        self.last = Some(now);
+        self.since = now;
+        self.is_logged = false;
     }
 
     /// Whether requests have been missing for so long that a warning is due.

@@ -224,7 +224,8 @@ impl<Q: ConsensusApi> Driver<Q> {
 
     /// Removes the first commands for this leader from the queue, up to the limits of a batch.
     fn take(&mut self, leader: MemberId) -> Vec<Proposal> {
-        let (mut taken, mut bytes) = (Vec::new(), 0);
+        let mut taken = Vec::new();
+        let mut bytes = 0;
         let mut others = VecDeque::new();
         while let Some(proposal) = self.waiting.pop_front() {
             bytes += proposal.command.bytes.len();

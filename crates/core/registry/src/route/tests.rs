@@ -26,7 +26,7 @@ async fn propose(script: &ScriptedConsensus, time_left: Duration) -> Result<Appl
 async fn propose_with(script: &ScriptedConsensus, retry: Retry, time_left: Duration) -> Result<Applied, Error> {
     let route = Route::new(script.clone());
     let command = Bytes::from_static(b"command");
-    route.propose(command.into(), retry, &deadline(time_left)).await
+    route.propose(command, retry, &deadline(time_left)).await
 }
 
 #[tokio::test(start_paused = true)]
@@ -193,10 +193,7 @@ async fn only_an_idempotent_command_leaves_a_hanging_leader_for_its_successor() 
             tokio::time::sleep(LONG / 2).await;
             script.set_leader(Some(2));
         };
-        let (result, ()) = tokio::join!(
-            route.propose(Bytes::from_static(b"command").into(), retry, &deadline),
-            elected
-        );
+        let (result, ()) = tokio::join!(route.propose(Bytes::from_static(b"command"), retry, &deadline), elected);
         assert_eq!(script.proposed_to(), Vec::from_iter(expected.as_ref().map(|_| 2)));
         assert_eq!(result.ok(), expected);
     }

@@ -39,7 +39,8 @@ impl Shared {
         if !has_zones(&status.members) {
             return Vec::new();
         }
-        let (voters, sets) = (voters_of(&status.members), self.consensus.voter_sets());
+        let voters = voters_of(&status.members);
+        let sets = self.consensus.voter_sets();
         let links = self.consensus.monitoring().healthy_links();
         // A member that is cut off knows nothing about the health of the others.
         let is_informed = status.ready && Verdict::of(problems) != Verdict::Unavailable;
@@ -104,7 +105,8 @@ fn is_spare(member: &Member) -> bool {
 /// Warns if `request` leaves an even number of voters where the operator may rely on a spare. An exchange can have
 /// changed the roles since the operator has looked at them.
 fn spare_warning(members: &[Member], request: &MemberRequest) -> Option<String> {
-    let (before, after) = (voters_of(members), voters_after(members, request));
+    let before = voters_of(members);
+    let after = voters_after(members, request);
     let count = after.len();
     if count % 2 == 1 {
         return None;

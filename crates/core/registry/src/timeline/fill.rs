@@ -78,7 +78,8 @@ pub(crate) fn start(store: &Store, consensus: &Consensus, tasks: &Tasks) {
 
 impl Peers for Consensus {
     fn ids(&self) -> Vec<MemberId> {
-        let (status, own) = (self.status(), self.identity().member_id);
+        let status = self.status();
+        let own = self.identity().member_id;
         let mut ids: Vec<_> = status.members.iter().map(|it| it.id).filter(|id| *id != own).collect();
         // The leader is last, because every write needs its disk and its network.
         ids.sort_by_key(|id| Some(*id) == status.leader);
@@ -94,7 +95,9 @@ impl Peers for Consensus {
 
 impl<P: Peers> Filler<P> {
     async fn run(self) {
-        let (mut tried, mut delay, mut retry_at) = (None, CHECK_INTERVAL, Instant::now());
+        let mut tried = None;
+        let mut delay = CHECK_INTERVAL;
+        let mut retry_at = Instant::now();
         loop {
             sleep_to_tick(CHECK_INTERVAL).await;
             let gaps = self.gaps();
@@ -104,7 +107,8 @@ impl<P: Peers> Filler<P> {
             };
             let situation = Some((gaps, self.peers.ids()));
             if situation != tried {
-                (tried, delay) = (situation, CHECK_INTERVAL);
+                tried = situation;
+                delay = CHECK_INTERVAL;
             } else if Instant::now() < retry_at {
                 continue;
             }
@@ -127,8 +131,10 @@ impl<P: Peers> Filler<P> {
 
     /// Requests the gaps up to `newest`, until a newer one appears. Returns false if a member has failed.
     async fn pass(&self, newest: u64) -> bool {
-        let (members, mut failed) = (self.peers.ids(), Vec::new());
-        let (mut next, mut window) = (Some(newest), WINDOW_MIN);
+        let members = self.peers.ids();
+        let mut failed = Vec::new();
+        let mut next = Some(newest);
+        let mut window = WINDOW_MIN;
         while let Some(end) = next.filter(|_| failed.len() < members.len()) {
             let gaps = self.gaps();
             let has_newer = gaps.first().is_some_and(|gap| *gap.end() > newest);
@@ -164,7 +170,8 @@ impl<P: Peers> Filler<P> {
 
     /// Imports the events that `member` has of these revisions. Returns the number of pages.
     async fn fetch(&self, member: MemberId, first: Revision, last: Revision) -> Result<u64, String> {
-        let (mut from, mut pages) = (Position::first_of(first), 0);
+        let mut from = Position::first_of(first);
+        let mut pages = 0;
         while from.revision <= last {
             let range = TimelineRange {
                 first: from.revision,

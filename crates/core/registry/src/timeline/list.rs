@@ -157,7 +157,8 @@ impl EventQuery {
     /// Lists a page of the events up to `newest`, which the store has recorded. After `slice`, the page ends with the
     /// current revision.
     pub(super) async fn run(&self, store: &Store, grants: Grants, newest: Revision, slice: &Deadline) -> EventPage {
-        let (mut viewer, mut builder) = (Viewer::new(grants), PageBuilder::new(self));
+        let mut viewer = Viewer::new(grants);
+        let mut builder = PageBuilder::new(self);
         let (first, last) = self.revisions(newest);
         let mut scan = Scan {
             selection: self.selection.clone(),
@@ -167,7 +168,9 @@ impl EventQuery {
             is_backward: self.is_backward(),
             budget_bytes: STEP_BYTES,
         };
-        let (mut gaps, mut unscanned, mut undated) = (Vec::new(), None, None);
+        let mut gaps = Vec::new();
+        let mut unscanned = None;
+        let mut undated = None;
         let mut coverage = store.coverage(&self.selection);
         while !scan.range.is_empty() && !builder.is_full() {
             let visit = |_: Position, record: &Record, event: Event| {
@@ -218,7 +221,8 @@ impl EventQuery {
 /// Shortens a scan so that it splits no summary. Returns the next revision that it omits.
 fn end_with_current_revision(scan: &mut Scan) -> Option<Revision> {
     let range = &mut scan.range;
-    let (first, last) = (range.start.revision, range.end.revision);
+    let first = range.start.revision;
+    let last = range.end.revision;
     if scan.is_backward {
         (first < last).then(|| {
             range.start = Position::first_of(last);

@@ -186,7 +186,8 @@ impl Group {
 
 /// Such as "12 instances left".
 fn describe((category, kind): (Category, Kind), count: u32) -> String {
-    let (noun, verb) = (category.as_str(), kind.as_str().trim_start_matches("guard-"));
+    let noun = category.as_str();
+    let verb = kind.as_str().trim_start_matches("guard-");
     let plural = if count == 1 || noun.ends_with('s') { "" } else { "s" };
     format!("{count} {noun}{plural} {verb}")
 }

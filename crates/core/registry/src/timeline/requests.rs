@@ -53,10 +53,8 @@ impl<'a> TimelineRequests<'a> {
         };
         let own_ms = self.registry.shared.clock.wall_ms();
         let (view, grants, _admission) = self.begin_scan(permission, query.known_revision(), &deadline).await?;
-        let (header, slice) = (
-            self.registry.header(&view),
-            self.registry.deadline(PAGE_TIME.min(deadline.left()? / 2)),
-        );
+        let header = self.registry.header(&view);
+        let slice = self.registry.deadline(PAGE_TIME.min(deadline.left()? / 2));
         let page = query.run(self.timeline_store()?, grants, header.revision, &slice);
         let mut value = deadline.wait_for(page).await?;
         let (known_ms, now_ms) = times(&view, own_ms, is_confirmed);
@@ -103,10 +101,8 @@ impl<'a> TimelineRequests<'a> {
         let own_ms = self.registry.shared.clock.wall_ms();
         let is_confirmed = self.catch_up_timeline(deadline.left()?).await;
         let (view, _, _admission) = self.begin_scan(read_service(service), known, &deadline).await?;
-        let (header, rewind) = (
-            self.registry.header(&view),
-            self.rewind(&view, service, own_ms, is_confirmed)?,
-        );
+        let header = self.registry.header(&view);
+        let rewind = self.rewind(&view, service, own_ms, is_confirmed)?;
         let instances = rewind.instances(targets(&view.state, service), moment, page);
         let value = deadline.wait_for(instances).await??;
         Ok(WithHeader { header, value })
@@ -124,10 +120,8 @@ impl<'a> TimelineRequests<'a> {
         let own_ms = self.registry.shared.clock.wall_ms();
         let is_confirmed = self.catch_up_timeline(deadline.left()?).await;
         let (view, _, _admission) = self.begin_scan(read_service(service), None, &deadline).await?;
-        let (header, rewind) = (
-            self.registry.header(&view),
-            self.rewind(&view, service, own_ms, is_confirmed)?,
-        );
+        let header = self.registry.header(&view);
+        let rewind = self.rewind(&view, service, own_ms, is_confirmed)?;
         let chart = query.run(&rewind, targets(&view.state, service));
         let value = deadline.wait_for(chart).await?;
         Ok(WithHeader { header, value })
@@ -212,7 +206,8 @@ pub(super) fn times(view: &ReadView, own_ms: u64, is_confirmed: bool) -> (u64, u
 
 /// The default response for a service.
 fn targets(state: &State, key: &ServiceKey) -> BTreeMap<InstanceId, Target> {
-    let (service, filter) = (state.service(key), Filter::default());
+    let service = state.service(key);
+    let filter = Filter::default();
     let instances = service.iter().flat_map(|it| select_instances(state, it, &filter));
     instances
         .filter_map(|it| Some((it.instance.key().id.clone(), Target::of(&it)?)))

@@ -102,19 +102,23 @@ impl Rewind<'_> {
     async fn check_delays(&self, at_ms: u64, earliest: Earliest) -> Result<(), Error> {
         let mut scan = Scan::new(Selection::Clock);
         scan.range = earliest.step..Position::after(self.revision);
-        (scan.since_ms, scan.budget_bytes) = (at_ms.saturating_add(1), usize::MAX);
-        let (mut from_ms, mut until_ms) = (at_ms, None);
+        scan.since_ms = at_ms.saturating_add(1);
+        scan.budget_bytes = usize::MAX;
+        let mut from_ms = at_ms;
+        let mut until_ms = None;
         let visit = |_: Position, record: &Record, event: Event| {
             let start_ms = event.id.and_then(|id| id.as_str().parse::<u64>().ok());
             if let Some(start_ms) = start_ms.filter(|ms| event.kind == Kind::Delayed && *ms <= at_ms) {
-                (from_ms, until_ms) = (from_ms.min(start_ms), Some(record.at_ms));
+                from_ms = from_ms.min(start_ms);
+                until_ms = Some(record.at_ms);
             }
             ControlFlow::Continue(())
         };
         self.store.scan(&scan, visit).await;
         let Some(until_ms) = until_ms else { return Ok(()) };
         scan.selection = Selection::OnlyService(self.service.clone());
-        (scan.since_ms, scan.until_ms) = (from_ms, at_ms);
+        scan.since_ms = from_ms;
+        scan.until_ms = at_ms;
         let mut has_change = false;
         let visit = |_: Position, _: &Record, event: Event| {
             has_change |= event.category == Category::Instance;
@@ -149,10 +153,13 @@ impl Rewind<'_> {
 
     /// The earliest moment since which the timeline is complete, and its times are unambiguous.
     pub(super) async fn earliest_time(&self) -> Earliest {
-        let (mut earliest, mut scan) = (self.earliest(), Scan::new(Selection::Clock));
-        (scan.range.end, scan.budget_bytes) = (Position::after(self.revision), usize::MAX);
+        let mut earliest = self.earliest();
+        let mut scan = Scan::new(Selection::Clock);
+        scan.range.end = Position::after(self.revision);
+        scan.budget_bytes = usize::MAX;
         // The last step, and the latest time that has passed twice.
-        let (mut last, mut repeated) = ((Position::MIN, 0), None::<(u64, Position)>);
+        let mut last = (Position::MIN, 0);
+        let mut repeated = None::<(u64, Position)>;
         let visit = |position: Position, record: &Record, event: Event| {
             if event.kind == Kind::Delayed {
                 return ControlFlow::Continue(());
@@ -173,7 +180,9 @@ impl Rewind<'_> {
         (earliest.step, earliest.at_ms) = (last.0, earliest.at_ms.max(last.1));
         // The clock after the step may have been the wrong one, until an event shows that it has caught up.
         if let Some((mut at_ms, position)) = repeated {
-            (scan.selection, scan.since_ms, scan.until_ms) = (Selection::All, at_ms, self.now_ms);
+            scan.selection = Selection::All;
+            scan.since_ms = at_ms;
+            scan.until_ms = self.now_ms;
             scan.range.start = position;
             let visit = |_: Position, record: &Record, _: Event| {
                 at_ms = record.at_ms;
@@ -194,7 +203,8 @@ impl Rewind<'_> {
         mut undo: impl FnMut(&Record, Event) + Send,
     ) -> Earliest {
         let mut scan = Scan::new(Selection::OnlyService(self.service.clone()));
-        (scan.is_backward, scan.range.end) = (true, Position::after(self.revision));
+        scan.is_backward = true;
+        scan.range.end = Position::after(self.revision);
         match moment {
             Moment::TimeMs(at_ms) => {
                 scan.since_ms = at_ms.saturating_add(1);

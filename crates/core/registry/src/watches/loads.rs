@@ -250,7 +250,8 @@ impl LoadSubscriptions {
             // Yield between lookups, each of which may read many thousand instances.
             return yield_now().await;
         }
-        let (sent_count, has_new_subscriber) = (self.sent_count, self.has_new_subscriber);
+        let sent_count = self.sent_count;
+        let has_new_subscriber = self.has_new_subscriber;
         let has_changes = |count: &u64| has_new_subscriber || *count > sent_count;
         if self.subscribers.is_empty() || self.changes.wait_for(has_changes).await.is_err() {
             std::future::pending::<()>().await;
@@ -265,7 +266,8 @@ impl LoadSubscriptions {
     ) -> Option<(SubscriptionId, Arc<LoadChanges>)> {
         if self.waiting.is_empty() {
             self.waiting.extend(self.subscribers.keys());
-            (self.sent_count, self.has_new_subscriber) = (u64::MAX, false);
+            self.sent_count = u64::MAX;
+            self.has_new_subscriber = false;
         }
         let id = self.waiting.pop()?;
         if self.waiting.is_empty() {

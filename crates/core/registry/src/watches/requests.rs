@@ -31,7 +31,8 @@ impl CallerRegistry {
 impl WatchRequests<'_> {
     /// Opens a watch stream for a client.
     pub fn watch(self, watcher: Watcher) -> Result<(Header, WatchStream), Error> {
-        let (parts, hub) = (self.watch_parts()?, self.registry.shared.consensus.hub());
+        let parts = self.watch_parts()?;
+        let hub = self.registry.shared.consensus.hub();
         let session = hub.open_session(watcher);
         let session = session.ok_or_else(|| self.too_many(format!("{} watch streams", hub.status().sessions)))?;
         let header = self.registry.header(&self.registry.shared.reader.current_view());
@@ -58,7 +59,8 @@ impl WatchRequests<'_> {
 
     /// Opens the session of an xDS stream, with its part of the limit of watch streams. `bound` is that of its client.
     pub fn open_proxy(self, client: ProxyClient, bound: Duration) -> Result<(ProxySession, Share), Error> {
-        let (share, hub) = (self.watch_parts()?.share, self.registry.shared.consensus.hub());
+        let share = self.watch_parts()?.share;
+        let hub = self.registry.shared.consensus.hub();
         let session = ProxySession::open(hub, client, Box::new(self.registry.clone()));
         let session = session.ok_or_else(|| self.too_many(format!("{} watch streams", hub.sessions_max())))?;
         self.registry.shared.propagation.local().client_bound().add_xds(bound);

@@ -91,7 +91,9 @@ fn execute(
     let roles = enforced.map(|sender| state.access().roles_of(sender));
     let roles = roles.as_deref();
     check_conditions(state, &batch.conditions, roles).map_err(|rejection| (None, rejection))?;
-    let (mut outcomes, mut events, mut granted) = (Vec::new(), Vec::new(), None);
+    let mut outcomes = Vec::new();
+    let mut events = Vec::new();
+    let mut granted = None;
     let mut counts = AvailableCounts::default();
     for operation in &batch.operations {
         match operation {

@@ -18,7 +18,8 @@ pub(super) fn apply(state: &mut State, key: Option<&RequestKey>, items: &[(u32, 
         state.leases().check_request_key(key)?;
         state.move_window(key.lease(), key.window_start());
     }
-    let (mut events, mut counts) = (Vec::with_capacity(items.len()), AvailableCounts::default());
+    let mut events = Vec::with_capacity(items.len());
+    let mut counts = AvailableCounts::default();
     let outcomes = items.iter().map(|(part, mutation)| match key {
         None => apply_item(state, mutation, &mut counts, &mut events),
         Some(key) => apply_once(state, key, *part, mutation, &mut counts, &mut events),

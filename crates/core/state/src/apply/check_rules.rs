@@ -52,7 +52,8 @@ pub(super) fn with_initial_health(
         if initial != Verdict::Critical && state.has_failed_probe(key, spec, check) {
             *output = CheckOutput::from_lossy(WITHHELD);
         } else {
-            (*health, *output) = (initial.into(), CheckOutput::default());
+            *health = initial.into();
+            *output = CheckOutput::default();
         }
     }
     states.into()
@@ -64,7 +65,8 @@ pub(super) fn follow(state: &mut State, event: &Event) {
     let Event::Put { instance, previous } = event else {
         return;
     };
-    let (checks, previous) = (instance.spec().checks(), previous.as_deref());
+    let checks = instance.spec().checks();
+    let previous = previous.as_deref();
     if let Some(previous) = previous.filter(|previous| previous.spec().checks().has_options()) {
         for (index, check) in previous.spec().checks().iter().enumerate() {
             let times = |options: &CheckOptions| (options.ttl, options.remove_after);
@@ -124,8 +126,10 @@ fn start_timer(state: &mut State, ttl: LeaseTtl) -> Option<LeaseId> {
 /// Makes the check of a lapsed timer critical, which ends the timer. Under a guard, it is examined again after its TTL.
 pub(super) fn expire(state: &mut State, timer: LeaseId) -> Option<Event> {
     let (key, name) = state.check_deadlines().check_of(timer)?.clone();
-    let (instance, ttl) = (state.instance(&key)?, state.lease(timer)?.lease().ttl);
-    let (team, lapse) = (state.lease(timer)?.team(), state.lease(timer)?.lapsed()?.lapse);
+    let instance = state.instance(&key)?;
+    let ttl = state.lease(timer)?.lease().ttl;
+    let team = state.lease(timer)?.team();
+    let lapse = state.lease(timer)?.lapsed()?.lapse;
     if scopes_of(&instance).any(|scope| state.guards().protects(&scope, team, &lapse)) {
         state.postpone_expiry(timer, state.log_time().plus_ms(ttl.as_ms()));
         return None;

@@ -14,7 +14,8 @@ const OUTCOMES_PER_EVENT: usize = 32;
 /// Each lease ends as by its revocation, so that its keys get the delay of a break.
 pub(super) fn apply(state: &mut State, request: &EndLeases) -> (Outcome, Vec<Event>) {
     let (selected, next) = select(state, request);
-    let (count, mut events) = (selected.len() as u64, Vec::new());
+    let count = selected.len() as u64;
+    let mut events = Vec::new();
     for id in selected {
         events.extend(if state.is_strict(id) {
             end_strict_lease(state, id, LeaseEnd::Revocation)
@@ -28,7 +29,9 @@ pub(super) fn apply(state: &mut State, request: &EndLeases) -> (Outcome, Vec<Eve
 
 /// The leases of this step, and [`LeasesEnded::next`].
 fn select(state: &State, request: &EndLeases) -> (Vec<LeaseId>, Option<LeaseId>) {
-    let (mut selected, mut cost, mut last) = (Vec::new(), 0, None);
+    let mut selected = Vec::new();
+    let mut cost = 0;
+    let mut last = None;
     for (examined, record) in state.leases_of_token(request.token, request.after).enumerate() {
         let id = record.lease().id;
         let ends = record

@@ -19,7 +19,8 @@ pub(super) fn raise_if_needed(state: &mut State, scope: &GuardScope, term: Term)
         return add_faults(state, scope, term);
     }
     let cause = cause_to_raise(state, scope)?;
-    let (guards, now) = (state.guards(), state.log_time());
+    let guards = state.guards();
+    let now = state.log_time();
     let (token, majority_team) = guards.majority(scope).map(|it| (it.token, it.team)).unzip();
     // If no more guards can be stored for the token, that of the cluster takes the faults.
     let target = check_capacity(state, scope, token).map_or(GuardScope::Cluster, |()| scope.clone());
@@ -159,7 +160,8 @@ pub(super) fn raise(
 
 /// Drops the raised guard of a scope.
 pub(super) fn drop_guard(state: &mut State, scope: &GuardScope) -> Event {
-    let (revision, at) = (state.revision(), state.log_time());
+    let revision = state.revision();
+    let at = state.log_time();
     state.put_guard(scope, GuardState::Dropped { revision, at });
     Event::GuardDropped { scope: scope.clone() }
 }
@@ -231,7 +233,8 @@ fn has_implicit_minimum(state: &State) -> bool {
 /// Counts the instances that a default read of the service would return without guards, apart from those of unguarded
 /// leases. Stops at `enough`.
 fn count_usable(state: &State, key: &ServiceKey, enough: usize) -> UsableInstances {
-    let (effective_states, scope) = (state.effective_states(key), GuardScope::Service(key.clone()));
+    let effective_states = state.effective_states(key);
+    let scope = GuardScope::Service(key.clone());
     let mut usable = UsableInstances::default();
     let service = state.catalog().service(key);
     for instance in service.iter().flat_map(|service| service.instances()) {

@@ -30,7 +30,8 @@ pub(super) fn apply(state: &mut State, write: &KeyWrite, sender: Option<Sender>)
     };
     state.leases().check_request_key(key)?;
     state.move_window(key.lease(), key.window_start());
-    let (digest, outcome_key) = (transaction_digest(write), OutcomeKey::new(key, write.step.unwrap_or(0)));
+    let digest = transaction_digest(write);
+    let outcome_key = OutcomeKey::new(key, write.step.unwrap_or(0));
     if let Some(retained) = state.leases().outcome(&outcome_key) {
         let outcome = (retained.digest == digest).then(|| retained.outcome.clone());
         return Ok((outcome.ok_or(Rejection::KeyReused)?.into(), events));

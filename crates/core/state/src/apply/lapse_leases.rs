@@ -17,7 +17,8 @@ pub(super) fn apply(
 ) -> (Outcome, Vec<Event>) {
     let mut events = Vec::new();
     let mut scopes = BTreeSet::new();
-    let (mut count, mut timers) = (0, Vec::new());
+    let mut count = 0;
+    let mut timers = Vec::new();
     for (id, since) in leases.iter().take(limits::EVENTS_PER_ENTRY_MAX) {
         let Some(record) = state
             .leases()

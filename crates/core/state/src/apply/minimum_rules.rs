@@ -52,7 +52,8 @@ impl AvailableCounts {
         let service = key.service_key();
         let required = usize::from(state.min_available(&service).get());
         let needs_port = state.minimum_needs_port(&service);
-        let (overrides, with_copies) = (state.overrides().of_service(&service), counts_copies(state));
+        let overrides = state.overrides().of_service(&service);
+        let with_copies = counts_copies(state);
         let counts = |instance: &Instance| {
             (with_copies || instance.origin().is_none()) && overrides.counts_as_available(instance, needs_port)
         };
@@ -93,7 +94,8 @@ fn counts_copies(state: &State) -> bool {
 /// Rejects an override that would leave a service fewer instances than its minimum. An override of a version must also
 /// leave at least one instance.
 pub(super) fn check_override(state: &State, spec: &OverrideSpec) -> Result<(), Rejection> {
-    let (mut after, target) = (state.overrides().clone(), spec.target());
+    let mut after = state.overrides().clone();
+    let target = spec.target();
     after.put(&Arc::new(Override::new(spec.clone(), state.revision(), 0, None)));
     match target.service_key() {
         Some(service) => check_service(state, &after, &service, target.is_version().into()),
@@ -118,7 +120,8 @@ fn check_service(state: &State, after: &Overrides, key: &ServiceKey, at_least: u
 
 /// The sender may operate the whole namespace, so the rejection may name each service.
 fn check_namespace(state: &State, after: &Overrides, namespace: &NamespaceName) -> Result<(), Rejection> {
-    let (mut shortfalls, mut examined) = (Vec::new(), 0);
+    let mut shortfalls = Vec::new();
+    let mut examined = 0;
     for (key, minimum) in state.minimums_in(namespace) {
         if examined > EXAMINED_MAX {
             reject(shortfalls)?;
@@ -141,11 +144,14 @@ fn compare(
     required: u16,
     examined: &mut usize,
 ) -> Option<Shortfall> {
-    let (before, after) = (state.overrides().of_service(key), after.of_service(key));
+    let before = state.overrides().of_service(key);
+    let after = after.of_service(key);
     let needs_port = state.minimum_needs_port(key);
     let service = state.catalog().service(key)?;
     let mut judge = |required: u16, with_copies: bool| {
-        let (mut current, mut remaining, required) = (0, 0, usize::from(required));
+        let mut current = 0;
+        let mut remaining = 0;
+        let required = usize::from(required);
         for instance in service.instances() {
             if remaining >= required {
                 break;

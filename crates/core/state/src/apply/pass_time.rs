@@ -117,7 +117,8 @@ fn expire_leases(state: &mut State, now: LogTime, events: &mut Vec<Event>) -> us
         let by_token = state.leases().due_in_turn(now, state.revision());
         due = in_turn(due.len(), [by_token], state.leases().last_due(now));
     }
-    let (mut count, mut examined) = (0, 0);
+    let mut count = 0;
+    let mut examined = 0;
     for id in due {
         let Some(record) = state.leases().get(id) else {
             continue;

@@ -165,7 +165,8 @@ fn check_instances(before: &mut State, after: &State, keys: &[InstanceKey]) -> R
 pub(super) fn check_keys(state: &State, writes: &BTreeMap<Key, Option<Arc<KeyEntry>>>) -> Result<(), Rejection> {
     state.quotas().check(writes.iter().filter_map(|(key, new)| {
         let stored = state.keys().entry(key);
-        let (old, new) = (stored.as_deref(), new.as_deref());
+        let old = stored.as_deref();
+        let new = new.as_deref();
         let change = UsageChange::of_key(key, old, new);
         let is_exempt = change.added_bytes() > 0 && old.zip(new).is_some_and(|(old, new)| is_release(state, old, new));
         (!is_exempt).then_some(change)
@@ -174,7 +175,8 @@ pub(super) fn check_keys(state: &State, writes: &BTreeMap<Key, Option<Arc<KeyEnt
 
 /// A release stores a comment, and in the Consul API also a value.
 fn is_release(state: &State, old: &KeyEntry, new: &KeyEntry) -> bool {
-    let (namespace, name) = (new.key.namespace.as_str(), new.key.name.as_str());
+    let namespace = new.key.namespace.as_str();
+    let name = new.key.name.as_str();
     let may_grow =
         || new.value.len() <= SMALL_LOCK_LEN_MAX && state.quotas().excess_bytes(namespace, name) < EXCESS_MAX;
     old.holder.is_some() && new.holder.is_none() && (new.value.len() <= old.value.len() || may_grow())
@@ -183,7 +185,8 @@ fn is_release(state: &State, old: &KeyEntry, new: &KeyEntry) -> bool {
 /// The change of an instance, unless its growth is exempt. `before` keeps an index that this builds, so that refused
 /// writes do not build it again.
 fn judged_change<'a>(before: &mut State, after: &State, key: &'a InstanceKey) -> Option<UsageChange<'a>> {
-    let (old, new) = (before.instance(key), after.instance(key));
+    let old = before.instance(key);
+    let new = after.instance(key);
     let change = UsageChange::of_instance(key, old.as_deref(), new.as_deref());
     let added = change.added_bytes();
     let is_exempt = match (old.as_deref(), new.as_deref()) {
@@ -205,8 +208,10 @@ fn excessive_change<'a>(before: &State, after: &State, key: &'a InstanceKey) -> 
     if excess <= EXCESS_MAX {
         return None;
     }
-    let (old, new) = (before.instance(key), after.instance(key));
-    let (old, new) = (old.as_deref(), new.as_deref());
+    let old = before.instance(key);
+    let new = after.instance(key);
+    let old = old.as_deref();
+    let new = new.as_deref();
     let change = UsageChange::of_instance(key, old, new);
     if old.is_none() && key.service_key() == *NODES {
         return (change.added_bytes() > STATUS_LEN_MAX).then_some(change);

@@ -160,7 +160,8 @@ fn is_another_host(state: &State, current: &Instance, new: &InstanceSpec, lease:
 /// registration. The same owner with another incarnation has restarted. Another owner is rejected, unless it requests a
 /// takeover or the lease of `current` has lapsed. An absent owner or incarnation equals an absent one.
 fn claim(current: &Instance, new: &InstanceSpec, takeover: Takeover) -> Result<Claim, Rejection> {
-    let (before, now) = (current.spec().holder(), new.holder());
+    let before = current.spec().holder();
+    let now = new.holder();
     let has_lapsed = current.lapse().is_some();
     if before.owner != now.owner {
         return match takeover {

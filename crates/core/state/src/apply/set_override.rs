@@ -20,7 +20,8 @@ pub(super) fn apply(
     let expires_at = expires_after.map(|after| state.log_time().plus_ms(after.as_ms()));
     match state.overrides().get(spec.target()) {
         Some(current) if current.spec == *spec && current.expires_at == expires_at => {
-            let (revision, effect) = (current.revision, Effect::Unchanged);
+            let revision = current.revision;
+            let effect = Effect::Unchanged;
             return Ok((Outcome::OverrideSet { revision, effect }, Vec::new()));
         }
         Some(_) => {}

@@ -18,7 +18,8 @@ pub(super) fn apply(
     } else {
         current
     };
-    let (settings, min_available) = (start.0.patched(patch), new_minimum.unwrap_or(start.1));
+    let settings = start.0.patched(patch);
+    let min_available = new_minimum.unwrap_or(start.1);
     if settings.is_customized() && !current.0.is_customized() {
         state.check_creation(Counted::ServiceSettings, state.sender_token())?;
     }

@@ -23,7 +23,9 @@ pub(super) fn apply(state: &mut State, write: &CopyWrite) -> Applied {
         CopyWriter::Process(process) => check_holder(state, write, *process)?,
         CopyWriter::Claiming(request) => return change_claim(state, write, request),
     }
-    let (mut outcomes, mut events, mut last_lease) = (Vec::new(), Vec::new(), None);
+    let mut outcomes = Vec::new();
+    let mut events = Vec::new();
+    let mut last_lease = None;
     for change in &write.changes {
         let key = write.key_of(change);
         outcomes.push(if let Some(spec) = &change.spec {
@@ -100,7 +102,8 @@ fn put(
     spec: &InstanceSpec,
     last_lease: &mut Option<LeaseId>,
 ) -> MutationApplied {
-    let (name, now) = (&write.origin.name, state.revision());
+    let name = &write.origin.name;
+    let now = state.revision();
     if !name.is_prefix_of(&key.id) || key.id.as_str().contains(':') {
         let reason = format!("the id of a copy must begin with \"{name}.\", and have no colon");
         return Err(Rejection::Invalid { reason });

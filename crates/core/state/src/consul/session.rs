@@ -101,7 +101,8 @@ impl ConsulSession {
         {
             return Ok(());
         }
-        let (len, checks) = (Self::TEXT_LEN_MAX, Self::CHECKS_MAX);
+        let len = Self::TEXT_LEN_MAX;
+        let checks = Self::CHECKS_MAX;
         let problem = format!("it has over {checks} checks, or over {len} bytes of attributes: shorten its name");
         Err(InvalidValue::new("session", problem))
     }

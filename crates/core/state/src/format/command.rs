@@ -323,7 +323,8 @@ impl TryFrom<CommandV1> for Command {
 
 /// Uses the format of the first release for feature level 0.
 fn bootstrap_v1(cluster_id: ClusterId, epoch: Epoch, level: FeatureLevel, enforces_access: bool) -> CommandV1 {
-    let (cluster_id, epoch) = (cluster_id.get(), epoch.get());
+    let cluster_id = cluster_id.get();
+    let epoch = epoch.get();
     if enforces_access {
         return CommandV1::BootstrapEnforced(cluster_id, epoch, level.get());
     }
@@ -348,7 +349,8 @@ fn parse_bootstrap(cluster_id: u128, epoch: u64, level: u8, enforces_access: boo
 }
 
 fn revive_leases_v1(by: Leadership, leases: &[(LeaseId, Revision)]) -> CommandV1 {
-    let (by, leases) = (by.into(), leases_v1(leases));
+    let by = by.into();
+    let leases = leases_v1(leases);
     CommandV1::ReviveLeases { by, leases }
 }
 

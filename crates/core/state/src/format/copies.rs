@@ -193,7 +193,8 @@ impl TryFrom<CopyWriteV1> for CopyWrite {
 
     fn try_from(write: CopyWriteV1) -> Result<Self, InvalidValue> {
         let changes = write.changes.into_iter().map(|(service, id, spec)| {
-            let (service, id) = (service.try_into()?, id.try_into()?);
+            let service = service.try_into()?;
+            let id = id.try_into()?;
             Ok(match spec {
                 Some(spec) => CopyChange::put(service, id, spec.parse(Checks::default())?),
                 None => CopyChange::remove(service, id),

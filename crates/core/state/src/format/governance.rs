@@ -80,7 +80,8 @@ pub(super) fn settings_v1(
     minimum: Option<MinAvailable>,
     reset: bool,
 ) -> CommandV1 {
-    let (service, patch) = (service.into(), patch.into());
+    let service = service.into();
+    let patch = patch.into();
     match minimum {
         None => CommandV1::SetServiceSettings { service, patch, reset },
         Some(minimum) => CommandV1::Governance(GovernanceCommandV1::SetMinimum {

@@ -127,7 +127,8 @@ impl From<&LeaseRecord> for ObjectV1 {
         let patterns: Vec<Text> = patterns.iter().map(|pattern| pattern.to_string().into()).collect();
         let roles = record.team().map_or_default(role_names);
         if let Some(hash) = record.secret_hash() {
-            let (boxed, token) = (Box::new(extended), record.token().map(TokenId::get));
+            let boxed = Box::new(extended);
+            let token = record.token().map(TokenId::get);
             let object = GuardingV1::LeaseWithSecret(boxed, patterns, token, roles, hash.get(), record.is_abandoned());
             return Self::Guarding(object);
         }
@@ -286,7 +287,8 @@ impl LeaseV1 {
 
     /// Converts the lease. `remove_after` is twice the TTL, if absent.
     pub(super) fn parse(self, remove_after_ms: Option<u64>, own: bool) -> Result<LeaseRecord, InvalidValue> {
-        let (window_start, last_used) = (self.window_start.try_into()?, Revision::new(self.last_used));
+        let window_start = self.window_start.try_into()?;
+        let last_used = Revision::new(self.last_used);
         let ttl = LeaseTtl::from_ms(self.ttl_ms)?;
         let remove_after = remove_after_ms.map(RemoveAfter::from_ms).transpose()?;
         let lease = Lease {

@@ -335,7 +335,8 @@ impl RegisterV1 {
 
     /// Uses the oldest format that can contain the registration.
     fn into_mutation(self, lifetime: Lifetime, checks: &Checks) -> MutationV1 {
-        let (register, lease) = (self, lease_source_v1(lifetime));
+        let register = self;
+        let lease = lease_source_v1(lifetime);
         if checks.is_empty() {
             return match lease {
                 None => MutationV1::Register(register),

@@ -471,12 +471,14 @@ impl TryFrom<ObjectV1> for Object {
 }
 
 fn parse_nonce(member: u64, nonce: u128) -> Result<Object, InvalidValue> {
-    let (member, nonce) = (member.try_into()?, JoinNonce::new(nonce));
+    let member = member.try_into()?;
+    let nonce = JoinNonce::new(nonce);
     Ok(Object::JoinNonce { member, nonce })
 }
 
 fn parse_cursor(until_ms: u64, revision: u64) -> Object {
-    let (until, revision) = (LogTime::from_ms(until_ms), Revision::new(revision));
+    let until = LogTime::from_ms(until_ms);
+    let revision = Revision::new(revision);
     Object::AgingCursor(AgingCursor { until, revision })
 }
 

@@ -223,7 +223,9 @@ impl From<&Outcome> for OutcomeV1 {
 
 /// Uses the oldest format that can contain the grant.
 fn granted_v1(id: LeaseId, ttl: LeaseTtl, remove_after: RemoveAfter, effect: Effect) -> OutcomeV1 {
-    let (id, ttl_ms, effect) = (id.get(), ttl.as_ms(), effect.into());
+    let id = id.get();
+    let ttl_ms = ttl.as_ms();
+    let effect = effect.into();
     if remove_after == RemoveAfter::default_for(ttl) {
         return OutcomeV1::LeaseGranted { id, ttl_ms, effect };
     }

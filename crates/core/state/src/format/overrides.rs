@@ -160,7 +160,8 @@ impl TargetV1 for VersionTargetV1 {
 
 impl<T: TargetV1> OverrideSpecV1<T> {
     fn new(target: T, spec: &OverrideSpec) -> Self {
-        let (weight, reason) = (spec.weight().map(Weight::get), text(spec.reason()));
+        let weight = spec.weight().map(Weight::get);
+        let reason = text(spec.reason());
         Self { target, weight, reason }
     }
 
@@ -204,7 +205,8 @@ impl<T: TargetV1> OverrideV1<T> {
     }
 
     pub(super) fn parse(self) -> Result<Override, InvalidValue> {
-        let (revision, expires_at) = (Revision::new(self.revision), self.expires_at_ms.map(LogTime::from_ms));
+        let revision = Revision::new(self.revision);
+        let expires_at = self.expires_at_ms.map(LogTime::from_ms);
         Ok(Override::new(self.spec.parse()?, revision, self.set_at_ms, expires_at))
     }
 }

@@ -74,7 +74,8 @@ pub(super) fn matching_keys<'a>(
     patterns: &[&KeyPattern],
     mut seek: impl FnMut(Bound<Key>) -> Option<&'a Key>,
 ) -> Vec<&'a Key> {
-    let (mut found, mut from) = (Vec::new(), Bound::Unbounded);
+    let mut found = Vec::new();
+    let mut from = Bound::Unbounded;
     while let Some(key) = seek(from) {
         let Some(next) = patterns.iter().filter_map(|pattern| next_match(pattern, key)).min() else {
             break;
@@ -96,7 +97,8 @@ type Position<'a> = (&'a str, bool, &'a str);
 /// A lower bound of the matches from `key` on, if there can be any. It equals the key only if that matches.
 fn next_match<'a>(pattern: &'a KeyPattern, key: &'a Key) -> Option<Position<'a>> {
     let [(first_namespace, spans_namespaces), (first_name, is_prefix)] = pattern.parts();
-    let (namespace, name) = (key.namespace.as_str(), key.name.as_str());
+    let namespace = key.namespace.as_str();
+    let name = key.name.as_str();
     let is_reached = namespace == first_namespace || spans_namespaces && namespace.starts_with(first_namespace);
     if !is_reached {
         (namespace < first_namespace).then_some((first_namespace, false, first_name))
@@ -188,7 +190,8 @@ impl Boundaries {
     ///
     /// Of several boundaries, that with the longest name decides about the tag. At a tie, a named namespace wins.
     pub(super) fn locate(&self, key: &Key) -> (Bytes, usize) {
-        let (path, namespace) = (key_path(key), key.namespace.as_str().as_bytes());
+        let path = key_path(key);
+        let namespace = key.namespace.as_str().as_bytes();
         let name_start = namespace.len() + 1;
         let top_len = key.name.as_str().find('/').map(|slash| name_start + slash + 1);
         if self.beginnings.0.is_empty() {

@@ -180,7 +180,8 @@ impl<'a> Eviction<'a> {
 
     /// The next item to drop. The caller removes it, and no other, before the next call.
     pub(super) fn select<T: Ord + Clone>(&mut self, queue: &EvictionQueue<T>) -> Option<T> {
-        let (total, mut target) = (queue.weights().total(), self.limit);
+        let total = queue.weights().total();
+        let mut target = self.limit;
         if let Some((group, before)) = self.last.take() {
             self.part.subtract(&group, before - total);
             target -= self.limit / MARGIN_FRACTION;

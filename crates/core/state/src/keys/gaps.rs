@@ -163,7 +163,8 @@ impl KeyStore {
         let mut candidates = self.gaps_mut(kind).weights.clone();
         while candidates.total() > 1 && self.gaps_mut(kind).by_path.len() > target {
             let (fork, end) = candidates.heaviest();
-            let (fork, gap) = (fork.clone(), self.gaps_mut(kind).by_path.get(end).copied());
+            let fork = fork.clone();
+            let gap = self.gaps_mut(kind).by_path.get(end).copied();
             candidates.split_off(&fork);
             if let Some(gap) = gap.filter(|_| !teams.divides(&fork)) {
                 candidates.add(&fork, 1);

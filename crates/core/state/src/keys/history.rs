@@ -149,7 +149,8 @@ impl KeyStore {
             None => None,
         };
         let deletion = || {
-            let (key, stamp) = (key.clone(), stamp.clone());
+            let key = key.clone();
+            let stamp = stamp.clone();
             Arc::new(Deletion { key, stamp })
         };
         let mut since = now;

@@ -119,14 +119,17 @@ impl KeyStore {
         }
         self.history_by_age = EvictionQueue::default();
         for (version, at) in self.history.range(Bound::Unbounded) {
-            let (group, age) = (self.history_group(version.key()), age_of(version, *at));
+            let group = self.history_group(version.key());
+            let age = age_of(version, *at);
             self.history_by_age.insert(group, age, version.size());
         }
     }
 
     /// Moves the deletions and the versions that match a pattern from the groups of earlier boundaries to the current ones.
     pub(super) fn regroup(&mut self, patterns: &[&KeyPattern], before: &Boundaries) {
-        let (deletions, history, after) = (&self.deletions, &self.history, &self.boundaries);
+        let deletions = &self.deletions;
+        let history = &self.history;
+        let after = &self.boundaries;
         let groups = |key: &Key| Some((before.group_of(key), after.group_of(key))).filter(|(old, new)| old != new);
         let deleted = matching_keys(patterns, |from| {
             let mut rest = deletions.range::<_, Key>((from, Bound::Unbounded));
@@ -152,7 +155,8 @@ impl KeyStore {
     }
 
     fn is_free(&self, version: &KeyVersion, place: Place, now: Revision) -> bool {
-        let (key, revision) = (version.key(), version.stamp().revision);
+        let key = version.key();
+        let revision = version.stamp().revision;
         let exists = match (version, place) {
             (KeyVersion::Put(_), Place::Latest { .. }) => self.entries.get(key).is_some(),
             (KeyVersion::Deleted(_), Place::Latest { .. }) => self.deletions.contains_key(key),
@@ -219,7 +223,8 @@ impl KeyStore {
 
     /// Adds an earlier version, and drops those of its key beyond the newest `depth`.
     pub(super) fn insert_version(&mut self, version: KeyVersion, at: Revision, depth: usize) {
-        let (key, revision) = (version.key(), version.stamp().revision);
+        let key = version.key();
+        let revision = version.stamp().revision;
         // Only a damaged snapshot can contain the version already.
         if self.history.contains(key, revision) {
             self.remove_version(key, revision);
@@ -312,7 +317,8 @@ impl KeyStore {
 
 impl<T> Latest<T> {
     fn object(&self, wrap: fn(Arc<T>) -> KeyVersion) -> KeyObject {
-        let (since, is_lock) = (self.since, self.is_lock);
+        let since = self.since;
+        let is_lock = self.is_lock;
         KeyObject::Version(wrap(Arc::clone(&self.version)), Place::Latest { since, is_lock })
     }
 }

@@ -128,7 +128,9 @@ impl KeyStore {
             skipped,
             ..RollbackPreview::default()
         };
-        let (prefix, mut has_folder, mut beside) = (scope.range.as_str(), false, 0);
+        let prefix = scope.range.as_str();
+        let mut has_folder = false;
+        let mut beside = 0;
         let mut absent = Vec::new();
         for key in self.names(scope, None) {
             let next = key.name.as_str().as_bytes().get(prefix.len()).copied();

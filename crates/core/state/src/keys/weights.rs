@@ -99,9 +99,11 @@ impl Weights {
 
     /// Follows the heaviest branches. Returns the path of the last fork, and the path at the end.
     pub(super) fn heaviest(&self) -> (&Bytes, &Bytes) {
-        let (mut fork, mut end) = (self, self);
+        let mut fork = self;
+        let mut end = self;
         while let Some(next) = end.branches.first() {
-            (fork, end) = (end, next);
+            fork = end;
+            end = next;
         }
         (&fork.path, &end.path)
     }
@@ -109,14 +111,17 @@ impl Weights {
     /// The first `matched` bytes of the path are known to be those of this tree.
     fn add_below(&mut self, matched: usize, path: &Bytes, amount: usize) {
         if self.total == 0 {
-            (self.path, self.total, self.largest) = (path.clone(), amount, amount);
+            self.path = path.clone();
+            self.total = amount;
+            self.largest = amount;
             return;
         }
         let rest = self.path[matched..].iter().zip(&path[matched..]);
         let common = matched + rest.take_while(|(own, new)| own == new).count();
         if common < self.path.len() {
             let old = mem::take(self);
-            (self.path, self.total) = (path.slice(..common), old.total);
+            self.path = path.slice(..common);
+            self.total = old.total;
             self.branches = Arc::new(vec![old]);
         }
         self.total += amount;

@@ -41,7 +41,8 @@ impl Sessions {
 
     pub(super) fn insert(&mut self, record: &LeaseRecord) {
         let Some(session) = record.session() else { return };
-        let (id, token) = (record.lease().id, record.token());
+        let id = record.lease().id;
+        let token = record.token();
         self.ids.insert(id);
         self.all.add(token, 1);
         self.endless.add(token, usize::from(session.never_ends()));
@@ -54,7 +55,8 @@ impl Sessions {
 
     pub(super) fn remove(&mut self, record: &LeaseRecord) {
         let Some(session) = record.session() else { return };
-        let (id, token) = (record.lease().id, record.token());
+        let id = record.lease().id;
+        let token = record.token();
         self.ids.remove(&id);
         self.all.remove(token, 1);
         self.endless.remove(token, usize::from(session.never_ends()));

@@ -59,7 +59,8 @@ impl State {
         let Some(claim) = self.claim(&write.key()) else {
             return (ClaimStatus::default(), None);
         };
-        let (is_own, is_active) = (claim.process == request.process, self.is_active(claim));
+        let is_own = claim.process == request.process;
+        let is_active = self.is_active(claim);
         let copies = self.origin(&write.namespace, &write.origin.name);
         let is_renewed = is_active || copies.is_some_and(|it| it.suspect < it.count);
         // An observer learns of another source in any case, so that it can compare the copies before it takes over.
@@ -111,7 +112,8 @@ impl State {
             phase,
             has_spare: false,
         };
-        let (current, waits) = (self.claim(&write.key()), request.action == ClaimAction::Wait);
+        let current = self.claim(&write.key());
+        let waits = request.action == ClaimAction::Wait;
         let next = match self.claim_status(write, request).0.role {
             ClaimRole::Vacant => (phase != Phase::Released).then_some(taken),
             ClaimRole::Holder => current.map(|it| Claim {
@@ -200,7 +202,8 @@ impl State {
 
     /// Demotes the copies of due leases, and leaves half of the remaining events for expiries. Returns the number of leases.
     pub(crate) fn demote_copies(&mut self, events: &mut Vec<Event>) -> usize {
-        let (mut count, mut cost) = (0, events.len());
+        let mut count = 0;
+        let mut cost = events.len();
         let half = usize::midpoint(cost, limits::EVENTS_PER_ENTRY_MAX);
         while let Some((at, id)) = self.claims.due.get_min().copied() {
             cost += self.lease(id).map_or(0, LeaseRecord::instance_count);
@@ -229,7 +232,8 @@ impl State {
         let Some(record) = record.filter(|_| self.feature_level >= old_rules::CLAIMS) else {
             return false;
         };
-        let (is_empty, has_lapsed) = (record.instance_count() == 0, record.lapsed().is_some());
+        let is_empty = record.instance_count() == 0;
+        let has_lapsed = record.lapsed().is_some();
         match object {
             OriginObject::Claim(key, claim) if is_empty && self.claim(&key).is_none() => {
                 self.put_claim(&key, Some(claim));

@@ -142,10 +142,12 @@ impl<'a> Count<'a> {
     }
 
     fn total(mut self) -> FanOut {
-        let (state, nodes) = (self.state, std::mem::take(&mut self.nodes));
+        let state = self.state;
+        let nodes = std::mem::take(&mut self.nodes);
         let on_nodes = nodes.iter().flat_map(|node| state.traffic.instances_on(node));
         // The instances of a node are in the order of their services, so an ordinary service is looked up once.
-        let (mut total, mut ordinary) = (0, None);
+        let mut total = 0;
+        let mut ordinary = None;
         for key in on_nodes.take(ON_NODES_MAX) {
             total += CHANGED;
             let service = Some((&key.namespace, &key.service));

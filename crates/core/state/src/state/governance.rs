@@ -29,7 +29,8 @@ impl State {
     }
 
     pub(crate) fn counted_available_up_to(&self, key: &ServiceKey, max: usize, with_copies: bool) -> usize {
-        let (overrides, needs_port) = (self.overrides.of_service(key), self.minimum_needs_port(key));
+        let overrides = self.overrides.of_service(key);
+        let needs_port = self.minimum_needs_port(key);
         let instances = self
             .catalog
             .service(key)

@@ -25,7 +25,8 @@ impl State {
     /// The creator of the lease of an instance.
     pub(crate) fn team_token_of(&self, instance: &Instance) -> Option<TeamToken> {
         let record = self.lease(instance.lease()?)?;
-        let (team, token) = (record.team()?.clone(), record.token()?);
+        let team = record.team()?.clone();
+        let token = record.token()?;
         Some(TeamToken { team, token })
     }
 

@@ -227,7 +227,8 @@ impl State {
         self.lapsed.extend(after.filter(is_lapsed).map(|it| it.key().clone()));
         self.probed_count += usize::from(after.is_some_and(is_probed));
         self.probed_count -= usize::from(before.is_some_and(is_probed));
-        let (old, new) = (before.and_then(Instance::lease), after.and_then(Instance::lease));
+        let old = before.and_then(Instance::lease);
+        let new = after.and_then(Instance::lease);
         if old == new {
             return;
         }
@@ -244,7 +245,8 @@ impl State {
     }
 
     fn schedule_drain(&mut self, instance: &Instance, at: LogTime, is_scheduled: bool) {
-        let (token, key) = (self.lease_token_of(instance), instance.key());
+        let token = self.lease_token_of(instance);
+        let key = instance.key();
         self.drains_by_token.set(&token, (at, key.clone()), is_scheduled);
         (self.drains_by_service).set(&key.service_key(), (at, key.clone()), is_scheduled);
     }
@@ -343,7 +345,8 @@ impl State {
 
     /// Marks a lease and its instances as lapsed or live.
     pub(crate) fn set_lapsed(&mut self, id: LeaseId, lapsed: Option<LapseState>) -> Vec<Event> {
-        let (at, cursor) = (self.revision(), self.aging_cursor());
+        let at = self.revision();
+        let cursor = self.aging_cursor();
         self.change_lease(id, |leases| leases.set_lapse(id, at, lapsed, cursor));
         self.follow_lease_of_mirror(id);
         let instances = self.instances_of(id);
@@ -432,7 +435,8 @@ impl State {
     /// Stops at the limit of one entry, so that the first entry after a long time does not stall the member. The
     /// remaining ones count as recent until a later entry ages them.
     pub(crate) fn age_lapses(&mut self) -> usize {
-        let (mut count, mut cost) = (0, 0);
+        let mut count = 0;
+        let mut cost = 0;
         let mut cursor = None;
         while let Some(next) = self.leases.next_recent().filter(|(at, _)| at.until <= self.log_time) {
             let (at, id) = next;

@@ -65,7 +65,8 @@ impl State {
     }
 
     pub(crate) fn write_query(&mut self, write: &QueryWrite) -> Applied {
-        let (id, current) = (write.id, self.queries.get(write.id));
+        let id = write.id;
+        let current = self.queries.get(write.id);
         if current.map(|it| &it.definition) == write.definition.as_ref() {
             return Ok((Outcome::QueryWritten(Effect::Unchanged), Vec::new()));
         }

@@ -69,7 +69,8 @@ impl State {
             self.add_to_hash(&ObjectV1::quota(pattern, limits));
         }
         self.quotas.set(pattern, Quota { limits, usage });
-        let (old, new) = (before.map(|_| pattern), (!limits.is_empty()).then_some(pattern));
+        let old = before.map(|_| pattern);
+        let new = (!limits.is_empty()).then_some(pattern);
         self.keys.replace_patterns(old, new);
         let changed = before.is_none_or(|before| before.limits != limits);
         Ok(QuotaOutcome { changed, usage })

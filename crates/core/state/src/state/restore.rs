@@ -262,11 +262,9 @@ impl State {
     /// Rejects a later use as well, because the order of eviction would be wrong.
     fn restore_lease(&mut self, record: LeaseRecord) -> bool {
         let id = record.lease().id;
-        let (granted, used, changed) = (
-            lease_revision(id).get(),
-            record.last_used().get(),
-            record.changed_at().get(),
-        );
+        let granted = lease_revision(id).get();
+        let used = record.last_used().get();
+        let changed = record.changed_at().get();
         let lapse = record.lapsed().map(|lapsed| lapsed.lapse);
         let in_order = granted <= used && granted <= changed && used.max(changed) <= self.revision().get();
         let is_plain = record.grantor().is_none() && record.strict().is_none() && !is_timer(id);

@@ -30,7 +30,8 @@ impl State {
         if own + more <= counted.floor() || has_room(counted.limit(), own + more - 1, shares.total() + more - 1) {
             return Ok(());
         }
-        let (own, total) = (own as u64, shares.total() as u64);
+        let own = own as u64;
+        let total = shares.total() as u64;
         Err(Rejection::ShareExhausted { counted, own, total })
     }
 

@@ -45,7 +45,8 @@ impl State {
     /// valid.
     pub(crate) fn instances_before(&self, catalog: Catalog, events: &[Event], scales: Scales) -> Self {
         let mut before = self.clone();
-        (before.catalog, before.traffic.scales) = (catalog, scales);
+        before.catalog = catalog;
+        before.traffic.scales = scales;
         for event in events.iter().rev() {
             if let Some(previous) = event.instance_before() {
                 before.catalog.put(Instance::clone(previous));
@@ -104,7 +105,8 @@ impl State {
         if nodes.is_empty() && !settles_all {
             return;
         }
-        let (records, states) = (self.service(&NODES), self.effective_states_without_failover(&NODES));
+        let records = self.service(&NODES);
+        let states = self.effective_states_without_failover(&NODES);
         if let Some(records) = records.as_ref().filter(|_| settles_all) {
             nodes.extend(records.instances().map(|record| record.key().id.clone()));
         }
@@ -112,7 +114,8 @@ impl State {
             // Before a node fails, so that the estimate for its failure knows its instances.
             self.traffic.build_index(&self.catalog);
         }
-        let (mut changed, mut hosts) = (BTreeSet::new(), BTreeSet::new());
+        let mut changed = BTreeSet::new();
+        let mut hosts = BTreeSet::new();
         for node in nodes {
             let record = records.as_ref().and_then(|records| records.get(&node));
             let record = record.filter(|record| record.origin().is_none());
@@ -159,7 +162,8 @@ impl State {
     /// The services whose scale the events may change. Overrides and guards have no events for their instances.
     fn services_of(&self, events: &[Event]) -> BTreeSet<ServiceKey> {
         let mut services: BTreeSet<_> = changed_services(events).collect();
-        let (mut namespaces, mut affects_all) = (BTreeSet::new(), false);
+        let mut namespaces = BTreeSet::new();
+        let mut affects_all = false;
         for event in events {
             if let Some(target) = event.override_target() {
                 match target.service_key() {
@@ -199,7 +203,8 @@ impl State {
     /// The scale that the largest weight in effect needs, unless that is the fine scale.
     fn coarse_scale(&self, key: &ServiceKey) -> Option<Scale> {
         let (coarsest, _) = self.traffic.coarsest(key)?;
-        let (states, mut scale) = (self.effective_states(key), Scale::Fine);
+        let states = self.effective_states(key);
+        let mut scale = Scale::Fine;
         for instance in self.catalog.service(key)?.instances() {
             if scale == coarsest {
                 break;

@@ -61,7 +61,8 @@ impl Format {
             ));
         }
         let envelope = envelope::open(Kind::Format, bytes).map_err(|error| damaged(error.to_string()))?;
-        let (found, known) = (envelope.schema(), schema(FeatureLevel::NEWEST));
+        let found = envelope.schema();
+        let known = schema(FeatureLevel::NEWEST);
         if found > known {
             return Err(DataDirError::NewerFormat {
                 path: path.to_path_buf(),

@@ -283,7 +283,8 @@ impl State {
         };
         begin.write(self.encoding, &mut frames);
         for (slot, value) in &self.slots {
-            let (slot, value) = (*slot, value.as_ref().into());
+            let slot = *slot;
+            let value = value.as_ref().into();
             Frame::Save { slot, value }.write(self.encoding, &mut frames);
         }
         let segment = Segment::create(&self.dir, number, self.segment_bytes, self.encoding, &frames)?;
@@ -336,7 +337,8 @@ impl State {
             return Err(EngineOpenError::Damaged(problem));
         }
         if last.end != previous_end {
-            let (end, number) = (last.end, last.number);
+            let end = last.end;
+            let number = last.number;
             let problem = format!("segment {number} is intact up to byte {end} only, of {previous_end}");
             return Err(EngineOpenError::Damaged(problem));
         }
@@ -386,7 +388,8 @@ impl RecordLocation {
                 ..
             }) => Ok(value.into()),
             Ok(_) | Err(_) => {
-                let (segment, offset) = (self.segment, self.offset);
+                let segment = self.segment;
+                let offset = self.offset;
                 let problem = format!("segment {segment} is damaged at byte {offset} since it was opened");
                 Err(io::Error::new(io::ErrorKind::InvalidData, problem))
             }

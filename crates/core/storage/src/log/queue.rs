@@ -140,7 +140,8 @@ impl Queue {
 
     /// Removes all work, and returns its completions in order. For a log that has failed.
     pub(crate) fn drain(&mut self) -> Completions {
-        (self.entries, self.bytes) = (0, 0);
+        self.entries = 0;
+        self.bytes = 0;
         Completions(self.jobs.drain(..).map(|job| job.done).collect())
     }
 }

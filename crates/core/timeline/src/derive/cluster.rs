@@ -49,7 +49,8 @@ fn of_expiry(token: &Token) -> Event {
 }
 
 fn of_leader(change: &LeaderChange) -> Event {
-    let (id, term) = (change.leadership.leader, change.leadership.term);
+    let id = change.leadership.leader;
+    let term = change.leadership.term;
     let leader = change
         .member
         .as_ref()
@@ -73,7 +74,8 @@ fn add_members(change: &MembersChange, events: &mut Vec<Event>) {
     };
     for member in &change.after {
         let role = role_of(member);
-        let (peer, client) = (&member.peer_address, &member.client_address);
+        let peer = &member.peer_address;
+        let client = &member.client_address;
         let old = change.before.iter().find(|old| old.id == member.id);
         let parts = [
             old.is_none().then(|| format!("joined as a {role} at {peer}")),

@@ -106,7 +106,8 @@ fn resolve(instance: Option<&Arc<Instance>>, states: &EffectiveStates) -> Option
 
 /// Describes a new version, address, zone, tags and weight. `needs_weight` includes a weight that the owner has kept.
 fn differences(before: &ResolvedInstance, after: &ResolvedInstance, needs_weight: bool) -> Vec<String> {
-    let (old, new) = (&*before.instance, &*after.instance);
+    let old = &*before.instance;
+    let new = &*after.instance;
     let mut texts = Vec::new();
     let mut add = |name: &str, [from, to]: [String; 2]| texts.push(format!("its {name} changed from {from} to {to}"));
     if old.version() != new.version() {
@@ -141,7 +142,8 @@ fn addresses(instance: &Instance) -> impl Iterator<Item = (&Endpoint, EventAddre
         .enumerate()
         .map(move |(index, endpoint)| {
             let has_port = (index > 0 || !has_no_port) && (endpoint.takes_traffic() || endpoint.is_for_checks());
-            let (address, port) = (endpoint.address.clone(), has_port.then_some(endpoint.port));
+            let address = endpoint.address.clone();
+            let port = has_port.then_some(endpoint.port);
             (endpoint, EventAddress { address, port })
         })
 }
@@ -203,7 +205,8 @@ impl<'a> Context<'a> {
             Some(Command::Atomic(batch)) => batch.mutations().collect(),
             _ => Vec::new(),
         };
-        let (mut forced, mut maintained) = (BTreeSet::new(), BTreeSet::new());
+        let mut forced = BTreeSet::new();
+        let mut maintained = BTreeSet::new();
         for mutation in mutations {
             if mutation.is_forced() {
                 forced.insert(mutation.key());
@@ -255,7 +258,8 @@ impl<'a> Context<'a> {
         of_node: Option<&str>,
         events: &mut Vec<Event>,
     ) {
-        let (old, new) = (change.before.as_ref(), change.after.as_ref());
+        let old = change.before.as_ref();
+        let new = change.after.as_ref();
         let before = old.map(|it| Status::of(it, &self.filter));
         let after = new.map(|it| Status::of(it, &self.filter));
         let [was_returned, is_returned] = [before, after].map(|status| status.is_some_and(Status::is_returned));

@@ -63,7 +63,8 @@ fn of_settings(command: &Command) -> Option<Event> {
 
 fn of_override(change: &OverrideChange, command: Option<&Command>) -> Option<Event> {
     let spec = &change.after.as_ref().or(change.before.as_ref())?.spec;
-    let (target, name) = (spec.target(), spec.target().subject());
+    let target = spec.target();
+    let name = spec.target().subject();
     let noun = match target.kind() {
         _ if target.is_version() => "version",
         OverrideKind::ZoneOut => "zone",

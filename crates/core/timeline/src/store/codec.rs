@@ -43,7 +43,9 @@ impl Encoder {
     pub(super) fn encode(&mut self, record: &Record, builder: &mut Builder) -> u64 {
         self.head.clear();
         put_head(&mut self.head, record);
-        let (mut position, team, mut cost) = (Position::first_of(record.revision), short_hash(&record.team, 0), 0);
+        let mut position = Position::first_of(record.revision);
+        let team = short_hash(&record.team, 0);
+        let mut cost = 0;
         for run in record.events.chunk_by(have_same_common) {
             self.common.clear();
             put_common(&mut self.common, &run[0]);
@@ -137,7 +139,8 @@ pub(super) fn decode_head(row: &Row<'_>) -> Option<Record> {
 }
 
 pub(super) fn decode_event(common: &[u8], event: &[u8]) -> Option<Event> {
-    let (common, input) = (&mut Input(common), &mut Input(event));
+    let common = &mut Input(common);
+    let input = &mut Input(event);
     let subject = subject(common)?;
     // The category determines the readers of the cluster's events, so an unknown one becomes the most restricted.
     let unknown = if subject == Subject::Cluster {
@@ -269,7 +272,9 @@ fn author(input: &mut Input<'_>) -> Option<Author> {
 }
 
 fn subject(input: &mut Input<'_>) -> Option<Subject> {
-    let (class, namespace, name) = (input.number()?, text(input)?, text(input)?);
+    let class = input.number()?;
+    let namespace = text(input)?;
+    let name = text(input)?;
     Some(match class {
         CLUSTER => Subject::Cluster,
         NAMESPACE => Subject::Namespace(namespace.parse().ok()?),

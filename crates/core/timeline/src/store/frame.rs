@@ -164,7 +164,8 @@ impl<'a> Frame<'a> {
     }
 
     pub(super) fn rows(&self) -> impl Iterator<Item = Row<'a>> + use<'a> {
-        let (mut input, mut range) = (Input(self.rows), self.range.clone());
+        let mut input = Input(self.rows);
+        let mut range = self.range.clone();
         let mut previous: Option<Row<'a>> = None;
         iter::from_fn(move || {
             let common = input.bytes()?;
@@ -373,7 +374,8 @@ impl Builder {
         body.put_mark(summary.evicted);
         let bytes = seal_parts(&body, &self.rows);
         self.rows.clear();
-        (self.revision, self.next_in_run) = (None, None);
+        self.revision = None;
+        self.next_in_run = None;
         self.blocks.push(Block {
             range,
             summary,

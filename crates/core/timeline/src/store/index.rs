@@ -64,7 +64,8 @@ impl Index {
     /// The parts of a range between floor and end that no block covers.
     pub(super) fn holes(&self, range: &Range<Position>) -> Vec<Range<Position>> {
         let range = intersect(range, &(self.floor..self.end));
-        let (mut holes, mut next) = (Vec::new(), range.start);
+        let mut holes = Vec::new();
+        let mut next = range.start;
         for block in self.overlapping(&range) {
             if next < block.range.start {
                 holes.push(next..block.range.start);

@@ -232,11 +232,9 @@ impl Store {
     /// The coverage without gaps.
     fn bounds(&self, matcher: &Matcher) -> Coverage {
         let index = self.index();
-        let (start, first_ms, last) = (
-            index.start().rounded_up(),
-            index.time_from(Position::MIN),
-            index.end.last_before(),
-        );
+        let start = index.start().rounded_up();
+        let first_ms = index.time_from(Position::MIN);
+        let last = index.end.last_before();
         drop(index);
         let marks = self.marks();
         let mut mark = match matcher {
@@ -337,7 +335,9 @@ impl Cursor {
     fn plan(&mut self, store: &Store, is_wanted: &dyn Fn(&Block) -> bool) -> (Vec<Arc<Block>>, Range<Position>) {
         let index = store.index();
         let mut entries = index.overlapping(&self.rest);
-        let (mut blocks, mut examined, mut count) = (Vec::new(), self.rest.clone(), 0);
+        let mut blocks = Vec::new();
+        let mut examined = self.rest.clone();
+        let mut count = 0;
         while let Some(block) = if self.is_backward {
             entries.next_back()
         } else {

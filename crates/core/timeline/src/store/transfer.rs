@@ -50,7 +50,8 @@ impl Store {
     /// Encodes the first page of the events from a position up to a revision.
     pub async fn export(&self, from: Position, last: Revision) -> Vec<u8> {
         let mut cursor = Cursor::new(from..Position::after(last), false);
-        let (mut bytes, mut is_thinned) = (Vec::new(), false);
+        let mut bytes = Vec::new();
+        let mut is_thinned = false;
         let is_wanted = |_: &Block| true;
         while !cursor.rest.is_empty() && cursor.bytes_read < PAGE_BYTES {
             let step = cursor.step(self, &is_wanted, |_, frames| {
@@ -87,7 +88,8 @@ impl Store {
         if (is_behind || !self.is_writable()) && !self.flush().await {
             return Err(TimelineError::Unwritable);
         }
-        let (mut blocks, mut evicted) = (Vec::new(), Mark::default());
+        let mut blocks = Vec::new();
+        let mut evicted = Mark::default();
         for frame in &page.frames {
             if !self.index().holes(&frame.range).is_empty() {
                 evicted.raise(frame.evicted);

@@ -210,7 +210,8 @@ impl Writer {
     /// Turns the blocks of deleted and truncated files into gaps.
     fn check_files(&mut self) -> io::Result<()> {
         let listed = self.store.0.files.list()?;
-        let (known, mut has_marks) = (mem::take(&mut self.sizes), false);
+        let known = mem::take(&mut self.sizes);
+        let mut has_marks = false;
         self.foreign.clear();
         for (name, size) in listed {
             match self.number_of(&name) {
@@ -243,13 +244,15 @@ impl Writer {
     }
 
     fn expire(&self) {
-        let (retention, blocks) = (self.store.0.retention, self.store.index().all());
+        let retention = self.store.0.retention;
+        let blocks = self.store.index().all();
         let marks = || blocks.iter().map(|block| block.end_mark());
         // One wrong clock must erase nothing: ours has to agree with the leader's, and because both may be the same,
         // the longest pause after an event does not count towards its age.
         let now_ms = Mark::latest(marks()).since_ms.min(self.store.wall_ms());
         let timed: Vec<Mark> = marks().filter(|mark| mark.since_ms > 0).collect();
-        let (mut expired, mut pause_ms) = (timed.len().saturating_sub(1), 0);
+        let mut expired = timed.len().saturating_sub(1);
+        let mut pause_ms = 0;
         for (index, pair) in timed.windows(2).enumerate().rev() {
             pause_ms = pair[1].since_ms.saturating_sub(pair[0].since_ms).max(pause_ms);
             if now_ms.saturating_sub(pair[0].since_ms).saturating_sub(pause_ms) < retention.age_ms() {
@@ -327,7 +330,8 @@ impl Writer {
 
     fn save_marks(&mut self) -> io::Result<()> {
         if *self.store.marks() != self.saved_marks {
-            let (marks, mut body) = (self.store.marks().clone(), Vec::new());
+            let marks = self.store.marks().clone();
+            let mut body = Vec::new();
             marks.encode(&mut body);
             self.store
                 .0
@@ -353,8 +357,10 @@ impl Writer {
 
     /// Appends unwritten blocks to `tail` and to new files, and puts them into the index.
     fn write(&mut self, mut tail: Option<Tail>, blocks: Vec<Block>, are_copies: bool) -> io::Result<Option<Tail>> {
-        let (now, size_max) = (self.store.0.clock.now(), self.file_bytes_max());
-        let (mut blocks, mut written) = (blocks.into_iter().peekable(), Vec::new());
+        let now = self.store.0.clock.now();
+        let size_max = self.file_bytes_max();
+        let mut blocks = blocks.into_iter().peekable();
+        let mut written = Vec::new();
         let mut bytes = Vec::new();
         while blocks.peek().is_some() {
             let has_room = |number: u64| self.sizes.get(&number).is_some_and(|&size| size < size_max);
@@ -364,7 +370,8 @@ impl Writer {
                     number: self.last_number + 1,
                     closes_at: now.saturating_add(self.store.0.retention.age / 16),
                 });
-            let (number, name) = (file.number, self.store.file_name(file.number));
+            let number = file.number;
+            let name = self.store.file_name(file.number);
             self.last_number = self.last_number.max(number);
             let start = *self.sizes.entry(number).or_default();
             bytes.clear();
@@ -399,7 +406,9 @@ impl Writer {
     /// Evicts events until about `bytes` remain. Returns the bytes of new events that it has written meanwhile.
     fn thin(&mut self, bytes: u64) -> io::Result<u64> {
         self.tail = None;
-        let (files, mut shares, mut added) = (self.blocks_by_file(), Shares::default(), 0);
+        let files = self.blocks_by_file();
+        let mut shares = Shares::default();
+        let mut added = 0;
         for (_, blocks) in &files {
             self.visit(blocks, |frame| {
                 for row in frame.rows() {
@@ -439,7 +448,8 @@ impl Writer {
 
     /// Returns the remaining rows, and whether any were evicted.
     fn thin_blocks(&self, blocks: &[Arc<Block>], shares: &mut Shares) -> io::Result<(Vec<Block>, bool)> {
-        let (mut builder, mut has_evicted) = (Builder::new(self.store.0.retention.span_ms()), false);
+        let mut builder = Builder::new(self.store.0.retention.span_ms());
+        let mut has_evicted = false;
         let clock = codec::clock_tag();
         self.visit(blocks, |frame| {
             let mut marks = self.store.marks();
@@ -483,7 +493,8 @@ impl Writer {
 
 /// Adds the intact frames of a file to the index.
 fn index_file(index: &mut Index, number: u64, bytes: &[u8]) {
-    let (mut start, mut damaged) = (0, 0_usize);
+    let mut start = 0;
+    let mut damaged = 0_usize;
     while start < bytes.len() {
         if let Some(frame) = Frame::parse(&bytes[start..]) {
             let offset = start as u64;

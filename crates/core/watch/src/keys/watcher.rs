@@ -100,13 +100,16 @@ impl KeyWatcher {
 
     /// Continues after a state that the client has. It receives a progress marker when it has caught up.
     pub(super) fn resume(&mut self, from: Revision, processed: Revision) {
-        (self.cursor, self.sent, self.pending) = (from, from, Some((from, processed)));
+        self.cursor = from;
+        self.sent = from;
+        self.pending = Some((from, processed));
         self.request_progress();
     }
 
     /// Drops all that is waiting: the whole state follows.
     pub(super) fn reset(&mut self, reason: ResetReason) {
-        (self.pending, self.outgoing) = (None, None);
+        self.pending = None;
+        self.outgoing = None;
         self.reset = self.reset.or(Some(reason));
         self.woken.notify_one();
     }
@@ -157,13 +160,15 @@ impl KeyWatcher {
             self.take_next_batch(history, now);
         }
         if let Some(reason) = self.reset.take() {
-            (self.pending, self.outgoing) = (None, None);
+            self.pending = None;
+            self.outgoing = None;
             return Some(KeyUpdate::NeedsState(reason));
         }
         if let Some(outgoing) = &mut self.outgoing {
             let part = outgoing.next_part(now);
             if !part.has_more {
-                (self.outgoing, self.sent) = (None, part.revision);
+                self.outgoing = None;
+                self.sent = part.revision;
             }
             return Some(KeyUpdate::Part(part));
         }
@@ -226,7 +231,8 @@ impl Unsent {
 
 impl Outgoing {
     fn next_part(&mut self, now: Duration) -> KeyPart {
-        let (mut versions, mut len) = (Vec::new(), 0);
+        let mut versions = Vec::new();
+        let mut len = 0;
         while len < PART_LEN
             && let Some(version) = self.rest.pop_front()
         {
@@ -234,7 +240,8 @@ impl Outgoing {
             versions.push(version);
         }
         let number = self.parts_sent;
-        (self.parts_sent, self.read_at) = (number + 1, now);
+        self.parts_sent = number + 1;
+        self.read_at = now;
         KeyPart {
             epoch: self.epoch,
             revision: self.revision,

@@ -98,7 +98,8 @@ impl ProxySession {
             ReadableServices::All => ReadableServices::All,
             ReadableServices::Matching(patterns) => ReadableServices::matching(patterns.iter().map(lowered)),
         };
-        let (mut table, mut changed) = (self.hub.proxies().table(), Vec::new());
+        let mut table = self.hub.proxies().table();
+        let mut changed = Vec::new();
         if let Some(proxy) = table.open.get_mut(&self.number) {
             for (key, marks) in &mut proxy.services {
                 if mem::replace(&mut marks.is_readable, readable.contains(key)) != marks.is_readable {
@@ -153,7 +154,8 @@ impl ProxySession {
     /// Returns the services that have changed. A state that is read afterwards contains the changes.
     pub fn take_changed(&self) -> BTreeSet<ServiceKey> {
         self.with(|proxy| {
-            let (all_due, mut due) = (proxy.all_due.take(), mem::take(&mut proxy.due));
+            let all_due = proxy.all_due.take();
+            let mut due = mem::take(&mut proxy.due);
             if all_due.is_some() {
                 due = proxy.services.keys().cloned().collect();
             }

@@ -51,7 +51,8 @@ impl Proxies {
 impl ProxyStatus {
     /// A page of the streams, the oldest first. Also returns the number of the last one, if more follow.
     pub fn list(hub: &Hub, page: &PageRequest<u64>) -> (Vec<Self>, Option<u64>) {
-        let (after, size) = (page.after.unwrap_or_default(), page.size.clamp(1, PAGE_SIZE_MAX));
+        let after = page.after.unwrap_or_default();
+        let size = page.size.clamp(1, PAGE_SIZE_MAX);
         // One stream at a time, so that changes do not wait for the whole page.
         let streams = successors(Self::first_after(hub, after), |(number, _)| {
             Self::first_after(hub, *number)

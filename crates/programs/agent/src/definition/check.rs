@@ -40,7 +40,8 @@ pub(super) fn parse(mut fields: Fields, notes: &mut Vec<Problem>) -> Result<Host
     handle_unsupported(&mut fields, notes)?;
     let names: [Option<String>; 3] = [fields.parse("id")?, fields.parse("check_id")?, fields.parse("name")?];
     let (kind_name, kind) = kind(&mut fields)?;
-    let (interval, timeout) = (fields.duration("interval")?, fields.duration("timeout")?);
+    let interval = fields.duration("interval")?;
+    let timeout = fields.duration("timeout")?;
     let mut streak = |name| {
         let count = fields.number(name)?.unwrap_or(1).max(1);
         if count > limits::CHECK_STREAK_MAX.into() {
@@ -51,7 +52,8 @@ pub(super) fn parse(mut fields: Fields, notes: &mut Vec<Problem>) -> Result<Host
         }
         Ok::<u32, Problem>(count.min(limits::CHECK_STREAK_MAX.into()).into())
     };
-    let (rise, fall) = (streak("success_before_passing")?, streak("failures_before_critical")?);
+    let rise = streak("success_before_passing")?;
+    let fall = streak("failures_before_critical")?;
     let warning_is_critical = fields.flag("warning_is_critical")?;
     if warning_is_critical && matches!(kind, CheckKind::Ttl(..)) {
         return Err(Problem::at(line, "warning_is_critical does not apply to a TTL check"));

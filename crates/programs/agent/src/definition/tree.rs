@@ -91,7 +91,8 @@ impl Fields {
         if let Some(second) = nodes.next() {
             return Err(Problem::at(second.line, format!("{name} is set twice")));
         }
-        let (line, text) = (node.line, node.into_text(name)?);
+        let line = node.line;
+        let text = node.into_text(name)?;
         let converted = (!text.is_empty()).then(|| convert(&text)).transpose();
         converted.map_err(|problem| Problem::at(line, format!("{name}: {problem}")))
     }

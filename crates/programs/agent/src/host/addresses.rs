@@ -20,7 +20,8 @@ pub(crate) fn has(ip: IpAddr) -> bool {
 /// The addresses whose interfaces are all down or without a carrier. Empty if a sandbox hides the interfaces.
 pub(super) async fn without_link() -> BTreeSet<IpAddr> {
     let list = || {
-        let (mut running, mut down) = (BTreeSet::new(), BTreeSet::new());
+        let mut running = BTreeSet::new();
+        let mut down = BTreeSet::new();
         for interface in getifaddrs().into_iter().flatten() {
             let address = interface.address.as_ref();
             let v4 = address.and_then(|it| Some(IpAddr::V4(it.as_sockaddr_in()?.ip())));

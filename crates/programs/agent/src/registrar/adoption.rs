@@ -24,7 +24,8 @@ pub(super) enum Purpose<'a> {
 impl Registrar {
     /// Gets the leases, and replaces all records, so that each service is registered again.
     pub(super) async fn adopt(&mut self, purpose: Purpose<'_>) -> Result<(), Error> {
-        let (mut ids, mut records) = (BTreeMap::<usize, LeaseId>::new(), BTreeMap::new());
+        let mut ids = BTreeMap::<usize, LeaseId>::new();
+        let mut records = BTreeMap::new();
         let highest = self.homes.values().copied().max().unwrap_or_default();
         loop {
             let next = ids.last_key_value().map_or(0, |(number, _)| number + 1);
@@ -65,7 +66,8 @@ impl Registrar {
     /// Compares the records with the leases: an operator may have deregistered an instance, and a lease that was
     /// added may hold instances of an earlier process.
     pub(super) async fn verify(&mut self) -> Result<(), Error> {
-        let (ids, mut held) = (self.leases.ids(), BTreeMap::new());
+        let ids = self.leases.ids();
+        let mut held = BTreeMap::new();
         for id in ids {
             match self.lease_state(id).await {
                 Ok(state) => held.extend(state.instances.into_iter().map(|key| (key, id))),

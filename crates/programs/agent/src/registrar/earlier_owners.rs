@@ -172,7 +172,7 @@ impl Registrar {
         for lease in due {
             match self.abandon_if_silent(&lease).await {
                 Err(error) if is_refusal(&error) || is_ended_or_hidden(&error) => {
-                    _ = self.owners.observed.remove(&lease.id)
+                    self.owners.observed.remove(&lease.id);
                 }
                 result => result?,
             }

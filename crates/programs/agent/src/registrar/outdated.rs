@@ -76,7 +76,8 @@ impl Registrar {
             .filter(|(key, it)| !delayed.contains(*key) && !it.is_denial() && it.reason != Some(Reason::AlreadyExists))
             .map(|(key, _)| key.clone())
             .collect();
-        let (mut reports, mut withdrawn) = (Vec::new(), Vec::new());
+        let mut reports = Vec::new();
+        let mut withdrawn = Vec::new();
         for (key, instance) in self.instances(&refused).await? {
             let (Some(record), Some(wanted), Some(refusal)) = (
                 self.records.get(&key),
@@ -89,7 +90,8 @@ impl Registrar {
             if registered == Some(&wanted) {
                 continue;
             }
-            let (lease, reason) = (record.lease, format!("the definition is refused: {}", refusal.message));
+            let lease = record.lease;
+            let reason = format!("the definition is refused: {}", refusal.message);
             let must_leave = if !self.is_own(&instance) {
                 self.owners.is_former(instance.spec().holder().owner.as_ref())
             } else if self.is_outdated(&instance, &wanted) {
@@ -114,7 +116,8 @@ impl Registrar {
         reason: &str,
         reports: &mut Vec<(InstanceKey, Write)>,
     ) -> bool {
-        let (key, mut spare) = (instance.key(), reported_checks(instance));
+        let key = instance.key();
+        let mut spare = reported_checks(instance);
         // As for an adopted instance, `report` now sends the results of the defined checks.
         if let Some(record) = self.records.get_mut(key) {
             record.origin = Origin::Adopted;
@@ -134,7 +137,9 @@ impl Registrar {
         }
         spare.retain(|(_, health)| *health != Health::from(worst.0));
         for (name, _) in spare {
-            let (service, id, generation) = (key.service.clone(), key.id.clone(), Some(instance.generation()));
+            let service = key.service.clone();
+            let id = key.id.clone();
+            let generation = Some(instance.generation());
             reports.push((
                 key.clone(),
                 Write::report_check(service, id, generation, name, worst.clone()),
@@ -164,9 +169,12 @@ impl Registrar {
 
     /// Adds a critical check with the reason, which no quota refuses.
     async fn withdraw(&mut self, instances: Vec<(ResolvedInstance, LeaseId, String)>) -> Result<(), Error> {
-        let (mut writes, mut sent, mut refused) = (Vec::new(), Vec::new(), Vec::new());
+        let mut writes = Vec::new();
+        let mut sent = Vec::new();
+        let mut refused = Vec::new();
         for (instance, lease, reason) in instances {
-            let (key, mut service) = (instance.key().clone(), Service::without_checks(&instance));
+            let key = instance.key().clone();
+            let mut service = Service::without_checks(&instance);
             service.set_incomplete(&reason);
             let Ok(spec) = self.critical_spec(&instance, &service) else {
                 refused.push((instance, reason));
@@ -204,9 +212,12 @@ impl Registrar {
     /// Makes the registered checks critical, which even a read-only cluster accepts. Deregisters an instance without
     /// such checks, unless that would end its drain.
     async fn fail_or_remove(&mut self, instances: Vec<(ResolvedInstance, String)>) -> Result<(), Error> {
-        let (mut reports, mut removals) = (Vec::new(), Vec::new());
+        let mut reports = Vec::new();
+        let mut removals = Vec::new();
         for (instance, reason) in instances {
-            let (key, generation, checks) = (instance.key(), instance.generation(), reported_checks(&instance));
+            let key = instance.key();
+            let generation = instance.generation();
+            let checks = reported_checks(&instance);
             if checks.is_empty() && instance.availability() == Availability::Enabled {
                 removals.push((key.clone(), generation, format!(": {reason}")));
                 continue;
@@ -257,7 +268,8 @@ impl Service {
     /// The registered properties of an instance.
     pub(super) fn without_checks(instance: &ResolvedInstance) -> Self {
         let mut parts = instance.spec().clone().into_parts();
-        (parts.holder, parts.checks) = (Holder::default(), Checks::default());
+        parts.holder = Holder::default();
+        parts.checks = Checks::default();
         Self {
             parts,
             uses_host_address: false,

@@ -23,7 +23,8 @@ fn last_verdict(instance: &ResolvedInstance, name: &CheckName) -> Option<Verdict
 impl Registrar {
     /// Registers each service as soon as all its checks have a result.
     pub(super) async fn register(&mut self) -> Result<(), Error> {
-        let (catalog, mut writes) = (Arc::clone(&self.catalog), Vec::new());
+        let catalog = Arc::clone(&self.catalog);
+        let mut writes = Vec::new();
         let mut resumed = BTreeSet::<InstanceKey>::new();
         let mut due = Vec::new();
         for (key, service) in &catalog.services {
@@ -40,7 +41,8 @@ impl Registrar {
             }
             due.push((key, service));
         }
-        let (predecessors, mut silent) = (self.predecessors(&due).await?, BTreeMap::new());
+        let predecessors = self.predecessors(&due).await?;
+        let mut silent = BTreeMap::new();
         for (key, service) in due {
             let predecessor = predecessors.get(key);
             let takeover = self.takeover(predecessor, &mut silent).await;

@@ -28,7 +28,9 @@ impl Registrar {
     ) -> Result<(), Error> {
         let mut writes = Vec::new();
         for (key, instance) in self.instances(keys).await? {
-            let (name, id, generation) = (&key.service, &key.id, Some(instance.generation()));
+            let name = &key.service;
+            let id = &key.id;
+            let generation = Some(instance.generation());
             // A deregistration would end a drain.
             let is_enabled = instance.availability() == Availability::Enabled;
             let deregisters = if let Some(service) = self.catalog.services.get(&key) {

@@ -163,7 +163,8 @@ impl Watcher {
 
     /// Records a change.
     pub fn record_change(&mut self, marker: ChangeMarker) {
-        let (stats, now_us) = (&self.stats, self.stats.ack_times.now_us());
+        let stats = &self.stats;
+        let now_us = self.stats.ack_times.now_us();
         if marker.sequence == 0 || marker.sequence > stats.ack_times.capacity() {
             // The initial state, delivered by a member that had not applied it when the watch began; or a marker of
             // another run.

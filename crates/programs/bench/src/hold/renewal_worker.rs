@@ -204,7 +204,8 @@ impl<T: LeaseTarget> RenewalWorker<T> {
             };
             let leases = self.leases(frame.slot, frame.part);
             if let Some(frame) = self.in_flight.get_mut(&number) {
-                (frame.sent, frame.remaining) = (Instant::now(), leases.len() as u64);
+                frame.sent = Instant::now();
+                frame.remaining = leases.len() as u64;
             }
             self.send(number, leases);
         }

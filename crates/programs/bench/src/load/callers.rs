@@ -67,7 +67,9 @@ impl Callers {
         let barrier = Arc::new(Barrier::new(callers.len() + 1));
         let mut tasks = JoinSet::new();
         for (place, mut caller) in (0..).zip(callers) {
-            let (barrier, numbers, phase) = (Arc::clone(&barrier), Arc::clone(&numbers), phase.subscribe());
+            let barrier = Arc::clone(&barrier);
+            let numbers = Arc::clone(&numbers);
+            let phase = phase.subscribe();
             tasks.spawn(async move {
                 // The caller prepares its first call again and records an error then.
                 let _prepared = caller.prepare_call(place.into()).await;

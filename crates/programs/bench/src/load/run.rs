@@ -70,11 +70,15 @@ impl<T: LoadTarget> LoadRun<T> {
     }
 
     async fn usage(&self) -> Result<ResourceUsage, Error> {
-        let (pids, own_pid) = (&self.plan.pids, [std::process::id()]);
+        let pids = &self.plan.pids;
+        let own_pid = [std::process::id()];
         let has_pids = !pids.is_empty();
-        let (began, usage, own_usage) = (Instant::now(), Usage::of(pids)?, Usage::of(&own_pid)?);
+        let began = Instant::now();
+        let usage = Usage::of(pids)?;
+        let own_usage = Usage::of(&own_pid)?;
         sleep_until(began + self.plan.time).await;
-        let (after, own_after) = (Usage::of(pids)?, Usage::of(&own_pid)?);
+        let after = Usage::of(pids)?;
+        let own_after = Usage::of(&own_pid)?;
         Ok(ResourceUsage {
             seconds: began.elapsed().as_secs_f64(),
             server_cpu_seconds: has_pids.then(|| after.seconds_since(&usage)),
@@ -85,7 +89,8 @@ impl<T: LoadTarget> LoadRun<T> {
 
     #[expect(clippy::cast_precision_loss, reason = "rounded results")]
     fn figures(&self, version: String, stats: &CallStats, usage: &ResourceUsage) -> LoadFigures {
-        let (plan, latencies) = (&self.plan, &stats.latencies);
+        let plan = &self.plan;
+        let latencies = &stats.latencies;
         let calls = latencies.count();
         let per_1000 = |seconds: f64| seconds * 1_000.0 / (calls.max(1) as f64);
         let ms = |time: Duration| time.as_secs_f64() * 1_000.0;

@@ -62,7 +62,8 @@ pub async fn revoke_all<T: LeaseTarget>(target: &Arc<T>, leases: &[u64]) {
     let workers = IN_FLIGHT * target.server_count();
     let mut tasks = JoinSet::new();
     for share in leases.chunks(leases.len().div_ceil(workers).max(1)) {
-        let (target, share) = (Arc::clone(target), share.to_vec());
+        let target = Arc::clone(target);
+        let share = share.to_vec();
         let server = tasks.len() % target.server_count();
         tasks.spawn(async move {
             for lease in share {

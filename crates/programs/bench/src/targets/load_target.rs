@@ -88,10 +88,8 @@ where
     Response: Message + Default + 'static,
 {
     grpc.ready().await.map_err(|error| error.to_string())?;
-    let (path, codec) = (
-        PathAndQuery::from_static(path),
-        ProstCodec::<Request, Response>::default(),
-    );
+    let path = PathAndQuery::from_static(path);
+    let codec = ProstCodec::<Request, Response>::default();
     let response = grpc.unary(request.into_request(), path, codec).await;
     response
         .map(tonic::Response::into_inner)

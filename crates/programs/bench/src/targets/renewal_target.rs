@@ -97,7 +97,8 @@ impl Caller for RenewalCaller {
             let sent = self.stream.frames.send((number, leases.to_vec()));
             sent.map_err(|_| ended())?;
         }
-        let (mut received, mut lapsed) = (0, 0);
+        let mut received = 0;
+        let mut lapsed = 0;
         while received < self.leases.len() as u64 {
             let result = self.stream.results.recv().await.ok_or_else(ended)?;
             // Ignore late results of an earlier frame that was never completed.

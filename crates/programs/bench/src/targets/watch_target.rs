@@ -158,7 +158,8 @@ pub async fn connect(address: &MemberAddress, window: ReceiveWindow) -> Result<C
 
 /// Converts the final status of a watch stream.
 pub fn stream_error(status: &Status) -> Error {
-    let (code, message) = (status.code(), status.message());
+    let code = status.code();
+    let message = status.message();
     let is_transient = [
         Code::Unavailable,
         Code::DeadlineExceeded,

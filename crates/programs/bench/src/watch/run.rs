@@ -172,7 +172,8 @@ impl<T: WatchTarget> WatchRun<T> {
         }
         let own_pid = [std::process::id()];
         let work = self.work().await;
-        let (usage, own_usage) = (Usage::of(&self.plan.pids), Usage::of(&own_pid)?);
+        let usage = Usage::of(&self.plan.pids);
+        let own_usage = Usage::of(&own_pid)?;
         self.stats.count_from(WARM_UP.count + 1);
         let written = writer.write(schedule).await?;
         // Missing deliveries are counted as lost.
@@ -200,7 +201,8 @@ impl<T: WatchTarget> WatchRun<T> {
         let next = Arc::new(AtomicU64::new(1));
         let mut callers = JoinSet::new();
         for caller in 0..UNRELATED_CALLERS {
-            let (target, next) = (Arc::clone(&self.target), Arc::clone(&next));
+            let target = Arc::clone(&self.target);
+            let next = Arc::clone(&next);
             callers.spawn(async move {
                 loop {
                     let number = next.fetch_add(1, Ordering::Relaxed);
@@ -229,7 +231,9 @@ impl<T: WatchTarget> WatchRun<T> {
         measured: &MeasuredChanges,
         deliveries: &DeliveryStats,
     ) -> WatchFigures {
-        let (plan, written, faults) = (&self.plan, &measured.written, deliveries.faults);
+        let plan = &self.plan;
+        let written = &measured.written;
+        let faults = deliveries.faults;
         let per_change = |count: fn(ServerWork) -> u64| {
             let made = written.acknowledged * plan.at.len() as u64;
             measured.work.map(|work| ratio(count(work), made))

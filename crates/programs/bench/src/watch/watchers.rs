@@ -46,7 +46,9 @@ impl Watchers {
         let opening = Arc::new(Semaphore::new(OPENING_MAX));
         let mut tasks = JoinSet::new();
         for number in 0..plan.watchers {
-            let (target, stats, opening) = (Arc::clone(target), Arc::clone(stats), Arc::clone(&opening));
+            let target = Arc::clone(target);
+            let stats = Arc::clone(stats);
+            let opening = Arc::clone(&opening);
             let connection = connections[number % connections.len()].clone();
             tasks.spawn(async move {
                 let mut watcher = stats.watcher(number, opening).await;

@@ -115,7 +115,8 @@ async fn write<W: Writer>(
         last,
         ..WriteStats::default()
     };
-    let (began, mut failures) = (Instant::now(), 0);
+    let began = Instant::now();
+    let mut failures = 0;
     let mut ticks = interval(schedule.interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     for _ in 0..schedule.count {
@@ -137,11 +138,13 @@ async fn write<W: Writer>(
                 stats.ack_times.acknowledged(marker.sequence, stats.ack_times.now_us());
                 written.latencies.record(called.elapsed(), 1);
                 written.last_acknowledged = marker.sequence;
-                (written.acknowledged, failures) = (written.acknowledged + 1, 0);
+                written.acknowledged += 1;
+                failures = 0;
             }
             Err(problem) => {
                 stats.ack_times.failed(marker.sequence);
-                (written.failed, failures) = (written.failed + 1, failures + 1);
+                written.failed += 1;
+                failures += 1;
                 if failures >= FAILURES_MAX {
                     return Err(Error::Target(format!("{failures} changes in a row failed: {problem}")));
                 }

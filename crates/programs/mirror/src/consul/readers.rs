@@ -118,7 +118,8 @@ impl KnownReaders {
         let path = format!("/v1/catalog/nodes?node-meta={READS_KEY}:{origin}");
         let (_, nodes) = api.get::<Vec<Node>>(&path, None).await.map_err(|it| it.error)?;
         // Any agent can set the metadata of its own node, but policies restrict the names.
-        let (prefix, counter_name) = (format!("quorate-{origin}-reader-"), counter_node(origin));
+        let prefix = format!("quorate-{origin}-reader-");
+        let counter_name = counter_node(origin);
         let mut found = Self::default();
         for node in nodes {
             let index = node

@@ -128,7 +128,8 @@ impl ConsulTarget {
     /// Consul has no epoch. Its index goes back in a restore, but the next write hides that, so any change of the index
     /// leads to a list.
     pub(crate) async fn probe(&self) -> Result<Probe, Error> {
-        let (previous, index) = (self.probed.get(), self.index().await?);
+        let previous = self.probed.get();
+        let index = self.index().await?;
         let may_differ = index != previous || self.has_written.get();
         let is_lost = index < previous || (may_differ && self.lists_rarely.get() && self.is_reverted().await?);
         self.probed.set(index);
@@ -215,7 +216,8 @@ impl ConsulTarget {
             let mut known = claim.readers.lock().await;
             let _failure = Box::pin(known.refresh(&self.api, &self.origin)).await;
         }
-        let (index, nodes) = (self.probed.get(), self.nodes().await?);
+        let index = self.probed.get();
+        let nodes = self.nodes().await?;
         let mut listing = Listing::default();
         let ids = nodes
             .iter()
@@ -326,7 +328,8 @@ impl ConsulTarget {
 
     /// A copy that moves to another node is registered there first.
     async fn write_one(&self, change: &Change) -> Result<Outcome, Error> {
-        let (key, mut kept) = (&change.key, None);
+        let key = &change.key;
+        let mut kept = None;
         if let Some(desired) = &change.desired {
             match self.register(key, desired).await {
                 Ok(id) => kept = Some(id),

@@ -146,7 +146,8 @@ impl Translator {
             return Err("it belongs to a namespace or a partition: create a new token instead".to_owned());
         }
         let merged = self.merged(token)?;
-        let (grants, elsewhere) = (merged.grants, merged.elsewhere.iter());
+        let grants = merged.grants;
+        let elsewhere = merged.elsewhere.iter();
         let mut lost = grants.lost();
         lost.extend(elsewhere.map(|name| format!("the rules of {name:?} for other datacenters")));
         Ok(Permissions {

@@ -111,7 +111,8 @@ impl Migration {
             page: VecDeque::new(),
             next: Some(PageRequest::default()),
         };
-        let (mut plan, mut done) = (Plan::new(), 0);
+        let mut plan = Plan::new();
+        let mut done = 0;
         for chunk in names.chunks(READS_MAX) {
             for key in self.read_keys(chunk).await? {
                 let old = self.advance(&mut stored, Some(&key.name)).await?;
@@ -152,7 +153,8 @@ impl Migration {
             let Some(request) = stored.next.take() else {
                 return Ok(None);
             };
-            let (keys, all) = (target.keys(), KeyPrefix::default());
+            let keys = target.keys();
+            let all = KeyPrefix::default();
             let page = target
                 .send(keys.list_page(&all, KeySelection::All, true, &request))
                 .await?;
@@ -163,7 +165,8 @@ impl Migration {
 
     /// Returns the condition for the write of a key, or reports why it is not written.
     fn compare_key(&self, key: &SourceKey, old: Option<&KeyEntry>) -> Option<Requires> {
-        let (mark, replaces) = (key.mark(), self.options.overwrites && !self.options.prefixes.is_empty());
+        let mark = key.mark();
+        let replaces = self.options.overwrites && !self.options.prefixes.is_empty();
         let (verdict, advice) = match old {
             None if replaces || !self.knows_name(mark) => return Some(Requires::Absent),
             Some(old) if key.equals(old) => {
@@ -183,7 +186,9 @@ impl Migration {
     }
 
     async fn write_keys(&self, target: &Target, plan: &[(KeyName, Requires)]) -> Result<(), Error> {
-        let (mut batch, mut len, mut done) = (Vec::new(), 0, 0);
+        let mut batch = Vec::new();
+        let mut len = 0;
+        let mut done = 0;
         for chunk in plan.chunks(READS_MAX) {
             let names: Vec<KeyName> = chunk.iter().map(|(name, _)| name.clone()).collect();
             for key in self.read_keys(&names).await? {
@@ -192,7 +197,8 @@ impl Migration {
                 len += key.size() + key.name.as_str().len();
                 batch.push((key, required));
                 if len >= BATCH_LEN || batch.len() == OPERATIONS_MAX {
-                    (len, done) = (0, done + batch.len());
+                    len = 0;
+                    done += batch.len();
                     self.write_batch(target, &mem::take(&mut batch)).await?;
                     self.progress("wrote", done, plan.len(), Subject::Keys);
                 }
@@ -207,7 +213,8 @@ impl Migration {
 
     /// Halves a batch whose conditions fail, until it finds the keys that another client has written meanwhile.
     async fn write_batch(&self, target: &Target, batch: &[(SourceKey, Requires)]) -> Result<(), Error> {
-        let (keys, mut parts) = (target.keys(), vec![batch]);
+        let keys = target.keys();
+        let mut parts = vec![batch];
         while let Some(part) = parts.pop() {
             let Err(error) = Box::pin(keys.transact(transaction(&keys, part))).await else {
                 for (key, required) in part {

@@ -33,7 +33,8 @@ impl Migration {
             let name = label(query.name(), id);
             let note = |verdict, advice| self.note(verdict, Subject::Queries, advice, name, "");
             let is_taken = ids.get(&query.name().to_lowercase()).is_some_and(|other| *other != id);
-            let (old, new) = (by_id.get(&id), mark(id, &query.definition()));
+            let old = by_id.get(&id);
+            let new = mark(id, &query.definition());
             match (old, self.local_change(new, old.map(|it| mark(id, &it.definition)))) {
                 (Some(old), _) if old.definition == query.definition() => {
                     self.remember(new);
@@ -94,7 +95,8 @@ impl Migration {
 
     /// Returns the supported queries with their ids, and all ids. Reports the other queries.
     async fn read_queries(&self) -> Result<(Vec<(String, Query)>, BTreeSet<String>), Error> {
-        let (mut found, mut listed) = (Vec::new(), BTreeSet::new());
+        let mut found = Vec::new();
+        let mut listed = BTreeSet::new();
         let visit = |json: Value| {
             let id = text(&json, "ID").to_lowercase();
             listed.insert(id.clone());
@@ -104,7 +106,8 @@ impl Migration {
                 Ok(_) => format!("the limit is {QUERIES_MAX} queries"),
                 Err(error) => error.to_string().replace('\n', " "),
             };
-            let (advice, name) = ("change or delete them in Consul", label(text(&json, "Name"), &id));
+            let advice = "change or delete them in Consul";
+            let name = label(text(&json, "Name"), &id);
             self.note(Verdict::Blocks, Subject::Queries, advice, name, &problem);
         };
         self.each(Subject::Queries, "/v1/query", visit).await?;
@@ -112,12 +115,14 @@ impl Migration {
     }
 
     async fn put_query(&self, id: &str, query: &Query, replaced: Option<Revision>) -> Result<(), Error> {
-        let (name, advice) = (label(query.name(), id), replaced.map_or("", |_| REPLACES));
+        let name = label(query.name(), id);
+        let advice = replaced.map_or("", |_| REPLACES);
         let Some(target) = self.writable() else {
             self.note(Verdict::Moves, Subject::Queries, advice, name, "");
             return Ok(());
         };
-        let (definition, expected) = (query.definition(), replaced.unwrap_or(Revision::ZERO));
+        let definition = query.definition();
+        let expected = replaced.unwrap_or(Revision::ZERO);
         match Box::pin(target.client.put_query(id, &definition, expected)).await {
             Ok(_) => {
                 self.remember(mark(id, &definition));

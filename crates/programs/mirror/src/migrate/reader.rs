@@ -61,7 +61,8 @@ impl Splitter {
                 (b'"', _) => self.in_string = true,
                 (b'[', 0) => {
                     self.element.clear();
-                    (self.depth, start) = (1, at + 1);
+                    self.depth = 1;
+                    start = at + 1;
                 }
                 (b',' | b']', 1) => {
                     self.element.extend_from_slice(&part[start..at]);
@@ -69,7 +70,8 @@ impl Splitter {
                         return false;
                     }
                     self.element.clear();
-                    (self.is_complete, start) = (byte == b']', at + 1);
+                    self.is_complete = byte == b']';
+                    start = at + 1;
                 }
                 (b'[' | b'{', 1..) => self.depth += 1,
                 (b']' | b'}', 2..) => self.depth -= 1,
@@ -121,7 +123,8 @@ impl Migration {
 
     /// Reads a whole response, which is `null` unless the status is 200. The caller has to check the status.
     pub(super) async fn read(&self, path: &str) -> Result<(Head, Value), Error> {
-        let (uri, mut body) = (format!("{path}?consistent"), Vec::new());
+        let uri = format!("{path}?consistent");
+        let mut body = Vec::new();
         let sink = |part: &[u8]| {
             body.extend_from_slice(part);
             body.len() <= ELEMENT_LEN_MAX

@@ -54,9 +54,11 @@ impl Target {
 impl Migration {
     /// Returns the name of another datacenter, if the target has copies only from others.
     pub(super) async fn load_record(&self, target: &Target, datacenter: &str) -> Result<Option<String>, Error> {
-        let (keys, all) = (target.record(), KeyPrefix::default());
+        let keys = target.record();
+        let all = KeyPrefix::default();
         let entries = target.send(keys.list(&all, KeySelection::All)).await?;
-        let (mut record, mut other) = (self.record.borrow_mut(), None);
+        let mut record = self.record.borrow_mut();
+        let mut other = None;
         datacenter.clone_into(&mut record.datacenter);
         for entry in &entries {
             let source = entry.key.name.as_str().split('/').next();
@@ -74,7 +76,8 @@ impl Migration {
         let Some(target) = self.writable() else {
             return Ok(());
         };
-        let (keys, unsaved) = (target.record(), mem::take(&mut self.record.borrow_mut().unsaved));
+        let keys = target.record();
+        let unsaved = mem::take(&mut self.record.borrow_mut().unsaved);
         for hashes in unsaved.chunks(HASHES_PER_KEY) {
             let bytes: Vec<u8> = hashes.iter().copied().flat_map(u64::to_be_bytes).collect();
             // Named by its content, so that concurrent copies do not replace each other's keys.

@@ -52,7 +52,8 @@ impl Migration {
 
     /// Returns the verdicts about a service, each with its first example.
     async fn service(&self, name: &str) -> Result<BTreeMap<(Verdict, &'static str), String>, Error> {
-        let (mut verdicts, mut count) = (BTreeMap::new(), 0);
+        let mut verdicts = BTreeMap::new();
+        let mut count = 0;
         let visit = |entry: Value| {
             if entry["Service"]["Meta"][ORIGIN_KEY].is_null() && entry["Node"]["Meta"][ORIGIN_KEY].is_null() {
                 count += 1;
@@ -106,7 +107,8 @@ impl Migration {
 fn obstacle(mut entry: Value) -> Option<(Verdict, &'static str, String)> {
     // The mapping omits an instance whose checks fail.
     let checks = entry.get_mut("Checks").map_or_default(Value::take);
-    let (checks, service) = (elements(&checks), &entry["Service"]);
+    let checks = elements(&checks);
+    let service = &entry["Service"];
     let place = format!("{} on {}", text(service, "ID"), text(&entry["Node"], "Node"));
     if !text(service, "Kind").is_empty() || service["Connect"]["Native"] == true {
         return Some((Verdict::Blocks, MESH, place));

@@ -49,7 +49,8 @@ impl Migration {
             return Ok(None);
         }
         self.check_head(Subject::Tokens, path, &head)?;
-        let (mut policies, mut bearers) = (Vec::<AclPolicy>::new(), Vec::new());
+        let mut policies = Vec::<AclPolicy>::new();
+        let mut bearers = Vec::new();
         let visit = |policy: Value| {
             let bearer = self.parse(json!({ "Policies": [{ "ID": policy["ID"] }] }))?;
             // The ids of built-in policies begin with zeros. They need a role only if a token has them.
@@ -66,7 +67,8 @@ impl Migration {
         let own = self.parse::<AclToken>(own).ok();
         self.note_denied(own.and_then(|own| translator.denied(&own).ok()).as_deref());
 
-        let (mut tokens, mut hidden_tokens) = (Vec::new(), Vec::new());
+        let mut tokens = Vec::new();
+        let mut hidden_tokens = Vec::new();
         let mut secrets = Vec::new();
         let visit = |json: Value| {
             let secret = text(&json, "SecretID").to_owned();

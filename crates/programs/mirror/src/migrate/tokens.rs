@@ -196,7 +196,8 @@ impl Migration {
             return Ok(None);
         };
         let roles = new.roles.iter().map(Role::name).cloned();
-        let (client, description) = (&target.client, new.description.clone());
+        let client = &target.client;
+        let description = new.description.clone();
         let result = if self.options.overwrites {
             Box::pin(client.replace_imported_token(secret, roles, description, new.expires_at_ms)).await
         } else {

@@ -139,7 +139,8 @@ impl ConsulSource {
             is_healthy: false,
         };
         let task = async move {
-            let (catalog, health) = (watch::Sender::new(None), watch::Sender::new(None));
+            let catalog = watch::Sender::new(None);
+            let health = watch::Sender::new(None);
             let nodes = watch::Sender::new(None);
             let read = reader.run(catalog.subscribe(), health.subscribe(), nodes.subscribe());
             let nodes = follow(&api, NODES_PATH, HEALTH_WAIT, nodes, |_, index, _: IgnoredAny| {
@@ -307,7 +308,9 @@ impl Reader {
                 self.versions.remove(&name);
             }
         }
-        (self.catalog, self.health, self.nodes_index) = (catalog, health, nodes_index);
+        self.catalog = catalog;
+        self.health = health;
+        self.nodes_index = nodes_index;
         if surveys {
             self.surveyed_at = Some(Instant::now());
         }
@@ -346,7 +349,8 @@ impl Reader {
         let names = names.into_iter().filter(|name| *name != MEMBERS_SERVICE);
         let reads = stream::iter(names).map(|name| self.read_service(name, catalog.names.contains(name)));
         let mut reads = reads.buffer_unordered(REQUESTS_MAX);
-        let (mut round, mut marked_at) = (Round::new(), Instant::now());
+        let mut round = Round::new();
+        let mut marked_at = Instant::now();
         while let Some(service) = reads.next().await {
             round.push(service?);
             // The copies of a large catalog must not become suspect while it is read.
@@ -392,7 +396,8 @@ impl Reader {
     }
 
     async fn mark(&self) {
-        let (is_fresh, checkpoint) = (true, Some(Checkpoint::Index(self.catalog.index)));
+        let is_fresh = true;
+        let checkpoint = Some(Checkpoint::Index(self.catalog.index));
         self.send(Event::Marker { is_fresh, checkpoint }).await;
     }
 

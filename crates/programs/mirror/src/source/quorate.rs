@@ -141,7 +141,8 @@ impl Cluster {
         if !status.enforced {
             return Ok(Access::Open);
         }
-        let (namespace, mut rules) = (&self.namespace, status.rules);
+        let namespace = &self.namespace;
+        let mut rules = status.rules;
         rules.retain(|rule| reaches(rule, namespace) || (self.copies_nodes && reaches(rule, &attributes::NODES)));
         if rules.iter().any(|rule| reaches(rule, namespace)) {
             return Ok(Access::Rules(rules, status.token));
@@ -157,7 +158,8 @@ impl Cluster {
 
     /// Also reads the metadata of the nodes, if the copies need it and the token may read it.
     async fn access_and_nodes(&self) -> Result<(Access, Nodes), Error> {
-        let (access, records) = (self.access().await?, attributes::records());
+        let access = self.access().await?;
+        let records = attributes::records();
         let may_read = match &access {
             Access::Open => true,
             Access::Rules(rules, _) => rules.iter().any(|rule| reaches(rule, &records.namespace)),
@@ -186,9 +188,11 @@ impl Cluster {
             }
             sleep(RULES_INTERVAL).await;
         };
-        let (client, started) = (self.client.with_consistency(Consistency::Linearizable), Instant::now());
+        let client = self.client.with_consistency(Consistency::Linearizable);
+        let started = Instant::now();
         let listed = client.list_services().await.map_err(|it| self.side.error(&it))?;
-        let (epoch, revision) = (listed.header.epoch, listed.header.revision);
+        let epoch = listed.header.epoch;
+        let revision = listed.header.revision;
         let services = listed.value.into_iter().map(|it| it.name).collect();
         let gate = Gate {
             required: Some(WatchPosition { epoch, revision }),
@@ -314,7 +318,8 @@ impl QuorateSource {
 
     /// At a released source, a watch resumes without a reset after its token has lost rules, so its next state can lack their services.
     fn check_rules(&mut self, reset: WatchEvent) {
-        let (cluster, known) = (self.cluster.clone(), self.access.clone());
+        let cluster = self.cluster.clone();
+        let known = self.access.clone();
         let check = async move { (reset, cluster.access().await.is_ok_and(|it| Some(it) == known)) };
         self.checking = Some(check.boxed_local());
     }
@@ -344,10 +349,13 @@ impl QuorateSource {
         let watch = watch.for_mirror();
         let previous = self.watcher.replace(watch.acknowledge_by_hand().open());
         self.replaced = self.replaced.take().or(previous);
-        (self.generation, self.has_state) = (self.generation + 1, false);
+        self.generation += 1;
+        self.has_state = false;
         self.reopened_in
             .take_if(|_| self.access.as_ref() != Some(&start.access));
-        (self.gate, self.access, self.checking) = (start.gate, Some(start.access.clone()), None);
+        self.gate = start.gate;
+        self.access = Some(start.access.clone());
+        self.checking = None;
         self.nodes.clone_from(&start.nodes);
         let cluster = self.cluster.clone();
         self.opening = cluster
@@ -373,7 +381,8 @@ impl QuorateSource {
                 );
             }
             WatchEvent::Batch { changes, .. } => {
-                let (mut gone, mut batch) = (Vec::new(), Items::new());
+                let mut gone = Vec::new();
+                let mut batch = Items::new();
                 let items = self.unproved.as_mut().unwrap_or(&mut batch);
                 for change in &changes {
                     let (key, listed) = match change {
@@ -395,7 +404,8 @@ impl QuorateSource {
             WatchEvent::Progress { .. } => {}
             WatchEvent::Loads(_) | _ => return None,
         }
-        let (generation, events) = (self.generation, self.watcher.as_ref()?.checkpoint());
+        let generation = self.generation;
+        let events = self.watcher.as_ref()?.checkpoint();
         let checkpoint = events.map(|events| Checkpoint::Watch { generation, events });
         let marker = Event::Marker { is_fresh, checkpoint };
         if self.unproved.is_none() {
@@ -484,7 +494,8 @@ fn node(record: &ResolvedInstance) -> Option<(String, Rc<NodeMeta>)> {
 
 /// Absent for an instance that is itself a copy.
 fn convert(format: &Format, nodes: &Nodes, instance: &ResolvedInstance) -> Option<(Key, Option<Item>)> {
-    let (key, spec) = (format.key(&instance.key().service, &instance.key().id), instance.spec());
+    let key = format.key(&instance.key().service, &instance.key().id);
+    let spec = instance.spec();
     if instance.origin().is_some() || spec.metadata().iter().any(|(key, _)| key.as_str() == ORIGIN_KEY) {
         return None;
     }
@@ -493,7 +504,8 @@ fn convert(format: &Format, nodes: &Nodes, instance: &ResolvedInstance) -> Optio
     if is_doubtful || !instance.is_available() {
         return Some((key, None));
     }
-    let (weight, health) = (instance.exact_weights().at(instance.health()), instance.health());
+    let weight = instance.exact_weights().at(instance.health());
+    let health = instance.health();
     let mut item = format.item(&key, spec, weight, health);
     if !nodes.is_empty()
         && let Some(meta) = nodes.get(&ServiceId::of(instance).node)

@@ -112,7 +112,8 @@ impl Worker<'_> {
         let mut pause = Duration::ZERO;
         if !self.repair.is_complete() || self.table.withheld() > 0 {
             // The readers also have to apply the repair. The next marker covers this one.
-            (self.relay.awaited, self.relay.confirmed) = (None, None);
+            self.relay.awaited = None;
+            self.relay.confirmed = None;
         }
         if let (Ok(readers), Some(awaited)) = (&result, &mut self.relay.awaited) {
             let required = *awaited.index.get_or_insert(readers.index);

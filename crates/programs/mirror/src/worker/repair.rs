@@ -67,7 +67,8 @@ impl Repair {
 impl Worker<'_> {
     pub(super) fn start_probe(&mut self) {
         if self.has_compared && self.probe.start() {
-            let (target, writes) = (Rc::clone(&self.target), self.status.writes.get());
+            let target = Rc::clone(&self.target);
+            let writes = self.status.writes.get();
             let job = async move { Done::Probe(target.probe().await, writes) };
             self.jobs.push(job.boxed_local());
         }
@@ -106,8 +107,11 @@ impl Worker<'_> {
     /// Also ends the pauses that the outage before a restore has caused.
     pub(super) fn start_repair(&mut self) {
         let now = Instant::now();
-        (self.repair.step, self.repair.has_miscounted) = (Step::NeedsList, false);
-        (self.list.due, self.write.due, self.renewal.due) = (now, now, now);
+        self.repair.step = Step::NeedsList;
+        self.repair.has_miscounted = false;
+        self.list.due = now;
+        self.write.due = now;
+        self.renewal.due = now;
         self.repair.retry_at = now;
     }
 

@@ -74,7 +74,9 @@ impl Report {
             State::Current if self.has_been_current => self.log("the copies are current again"),
             State::Current => {
                 self.has_been_current = true;
-                let (name, count, namespace) = (&self.options.origin.name, count_copies(), &self.namespace);
+                let name = &self.options.origin.name;
+                let count = count_copies();
+                let namespace = &self.namespace;
                 let (copies, are) = if count == 1 { ("copy", "is") } else { ("copies", "are") };
                 let line = format!("mirror {name}: {count} {copies} in {namespace} {are} current");
                 (self.options.print)(&match skipped {
@@ -87,7 +89,8 @@ impl Report {
 
     pub(super) fn detail(&mut self, text: impl Display) {
         if self.period_start.elapsed() >= DETAILS_PERIOD {
-            (self.period_start, self.details) = (Instant::now(), 0);
+            self.period_start = Instant::now();
+            self.details = 0;
         }
         if self.details < DETAILS_MAX {
             self.details += 1;

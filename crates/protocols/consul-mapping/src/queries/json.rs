@@ -32,7 +32,8 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Query, QueryError> {
     for ignored in ["ID", "CreateIndex", "ModifyIndex", "RaftIndex"] {
         root.take::<Json>(ignored)?;
     }
-    let (mut template, mut dns) = (root.object("Template")?, root.object("DNS")?);
+    let mut template = root.object("Template")?;
+    let mut dns = root.object("DNS")?;
     let mut service = root.object("Service")?;
     let mut failover = service.object("Failover")?;
     let kind: String = template.take("Type")?;

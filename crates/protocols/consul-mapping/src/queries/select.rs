@@ -71,7 +71,8 @@ impl Query {
             }
         }
         let tags: Vec<String> = self.tags.iter().map(|tag| tag.to_lowercase()).collect();
-        let (mut best, mut selected) = ((true, datacenters.len()), Vec::new());
+        let mut best = (true, datacenters.len());
+        let mut selected = Vec::new();
         for (at, is_silent, instance) in instances.filter_map(|instance| locate(instance, &datacenters, own)) {
             let rank = (is_silent, at);
             if rank <= best && self.matches(&instance, &tags) && self.matches_node(&instance, &record) {

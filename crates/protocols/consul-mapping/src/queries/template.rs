@@ -72,7 +72,8 @@ fn compile(pattern: &str, memory_max: usize) -> Result<Regex, QueryError> {
 impl CompiledTemplate {
     /// None unless the query is a template with a small expression. Needs a worker.
     pub fn of(stored: &StoredQuery) -> Option<Self> {
-        let (id, query) = (stored.id, Query::of(stored).ok()?);
+        let id = stored.id;
+        let query = Query::of(stored).ok()?;
         if !query.is_template || query.regexp.is_empty() {
             return None;
         }
@@ -132,7 +133,8 @@ impl Query {
 impl Variables<'_> {
     /// Replaces each `${…}` once. `$${` stands for `${`.
     fn fill_in(&self, text: &str) -> Result<String, QueryError> {
-        let (mut filled, mut rest) = (String::new(), text);
+        let mut filled = String::new();
+        let mut rest = text;
         while let Some((before, after)) = rest.split_once("${") {
             filled.push_str(before);
             if before.ends_with('$') {

@@ -31,7 +31,8 @@ impl Changes {
     }
 
     pub(super) fn record(&mut self, revision: Revision, key: &InstanceKey, node: &str) {
-        let (key, node) = (key.clone(), node.to_owned());
+        let key = key.clone();
+        let node = node.to_owned();
         let change = Change { revision, key, node };
         if self.log.back() == Some(&change) {
             return;

@@ -42,7 +42,8 @@ pub(crate) enum Action {
 impl Deadlines {
     /// Records the new state of an instance.
     pub(super) fn update(&mut self, instance: &ResolvedInstance, now: Duration) {
-        let (key, generation) = (instance.key(), instance.instance.generation());
+        let key = instance.key();
+        let generation = instance.instance.generation();
         let before = self.0.remove(key).filter(|before| before.generation == generation);
         let before = before.map_or_default(|before| before.critical);
         let Some(attributes) = Attributes::of(instance) else {

@@ -43,7 +43,8 @@ impl Instances {
     /// The changes that lead to `service`. An unchanged live instance costs one comparison of pointers.
     pub(super) fn changes(&self, service: &ChangedService) -> Vec<InstanceChange> {
         let known = self.0.get(service.key()).into_iter().flat_map(BTreeMap::values);
-        let (mut known, mut changes) = (known.peekable(), Vec::new());
+        let mut known = known.peekable();
+        let mut changes = Vec::new();
         let is_of_nodes = service.key().namespace == *NODES;
         for current in service.instances() {
             let is_same = |it: &&ResolvedInstance| Arc::ptr_eq(&it.instance, current);

@@ -42,7 +42,8 @@ enum Shape {
 pub(crate) async fn get(call: Arc<Call>) -> Result<Response, Refusal> {
     let options = call.parameters.read_options()?;
     let has = |name| call.parameters.has(name);
-    let (namespace, is_tree) = (NamespaceName::default(), has("keys") || has("recurse"));
+    let namespace = NamespaceName::default();
+    let is_tree = has("keys") || has("recurse");
     let scope = if is_tree {
         KeyScope::new(namespace, call.argument.parse::<KeyPrefix>()?)
     } else {

@@ -84,7 +84,8 @@ pub(crate) async fn create(call: Arc<Call>) -> Result<Response, Refusal> {
             dependencies: required.iter().map(|it| it.dependency.clone()).collect(),
         };
         session.check_size()?;
-        let (nonce, time) = (call.new_incarnation(), call.admitted.next_step());
+        let nonce = call.new_incarnation();
+        let time = call.admitted.next_step();
         let index = match (call
             .registry()
             .keys()
@@ -107,7 +108,8 @@ pub(crate) async fn create(call: Arc<Call>) -> Result<Response, Refusal> {
 
 /// Finds the node and the checks. The state machine judges them.
 async fn requirements(call: &Call, request: &SessionRequest) -> Result<Vec<Requirement>, Refusal> {
-    let (node, ids) = (&request.node, request.description.check_ids());
+    let node = &request.node;
+    let ids = request.description.check_ids();
     let is_own_node = node.eq_ignore_ascii_case(&call.agent);
     // Agents do not fail, so their check needs no dependency.
     if is_own_node && ids.iter().all(|id| *id == AGENT_HEALTH) {
@@ -126,7 +128,8 @@ async fn requirements(call: &Call, request: &SessionRequest) -> Result<Vec<Requi
 }
 
 fn requirements_in(call: &Call, view: &View, request: &SessionRequest) -> Result<Vec<Requirement>, Refusal> {
-    let (node, ids) = (&request.node, request.description.check_ids());
+    let node = &request.node;
+    let ids = request.description.check_ids();
     let is_own_node = node.eq_ignore_ascii_case(&call.agent);
     let recorded = lookup::recorded_name(call, view, node);
     let node = if is_own_node { &call.agent } else { &recorded };
@@ -205,7 +208,8 @@ pub(crate) async fn renew(call: Arc<Call>) -> Result<Response, Refusal> {
 }
 
 pub(crate) async fn info(call: Arc<Call>) -> Result<Response, Refusal> {
-    let (options, id) = (call.parameters.read_options()?, id_in_path(&call)?);
+    let options = call.parameters.read_options()?;
+    let id = id_in_path(&call)?;
     let Current { keys, header, index } = blocking::query(&call, &Target::Session(id), options).await?;
     let response = short_response(&call, &keys.session(id).and_then(SessionJson::of).as_slice())?;
     Ok((reply::query_headers(index, &header, options), response).into_response())
@@ -238,7 +242,8 @@ fn id_in_path(call: &Call) -> Result<ConsulSessionId, Refusal> {
 
 impl<'a> SessionJson<'a> {
     fn of(record: &'a LeaseRecord) -> Option<Self> {
-        let (session, index) = (record.session()?, record.changed_at().get());
+        let session = record.session()?;
+        let index = record.changed_at().get();
         Some(Self {
             id: record.session_id()?.to_string(),
             node: &session.node,

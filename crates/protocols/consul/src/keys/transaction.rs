@@ -127,7 +127,9 @@ fn respond(
     outcome: VerbOutcome,
     of_read: Option<QueryMeta>,
 ) -> Result<Response, Refusal> {
-    let (is_short, mut failures, mut entries) = (is_short(&outcome), transaction.invalid, Vec::new());
+    let is_short = is_short(&outcome);
+    let mut failures = transaction.invalid;
+    let mut entries = Vec::new();
     match outcome {
         VerbOutcome::Done(returned) => entries = returned,
         VerbOutcome::Partial => {}
@@ -169,7 +171,8 @@ fn failed(call: &Call, mut failures: Vec<(usize, String)>, of_read: Option<Query
 
 /// The words of Consul. Vault recognizes some of them.
 fn describe(operation: &Operation, failure: VerbFailure) -> String {
-    let (scope, session) = (operation.verb.scope(), &operation.session);
+    let scope = operation.verb.scope();
+    let session = &operation.session;
     let key = scope.range.as_str();
     let verb = match &operation.verb {
         Verb::Key(_, verb) => Some(verb),

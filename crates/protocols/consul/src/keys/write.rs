@@ -19,7 +19,8 @@ pub(crate) async fn put(call: Arc<Call>) -> Result<Response, Refusal> {
     call.parameters.read_options()?;
     let name = key_name(&call)?;
     call.parameters.check_exclusive(&["cas", "acquire", "release"])?;
-    let (flags, cas) = (number(&call, "flags")?.unwrap_or(0), number(&call, "cas")?);
+    let flags = number(&call, "flags")?.unwrap_or(0);
+    let cas = number(&call, "cas")?;
     let len = call.body().len();
     if len > VALUE_LEN_MAX {
         let text = format!("Request body({len} bytes) too large, max size: {VALUE_LEN_MAX} bytes");

@@ -42,7 +42,8 @@ pub(crate) fn is_listed(instance: &ResolvedInstance) -> bool {
 
 /// The key of the service with this name, if a service can have it.
 pub(crate) fn service_key(name: &str) -> Option<ServiceKey> {
-    let (namespace, service) = (SERVICES.clone(), names::encode(name, false).parse().ok()?);
+    let namespace = SERVICES.clone();
+    let service = names::encode(name, false).parse().ok()?;
     Some(ServiceKey { namespace, service })
 }
 
@@ -227,7 +228,8 @@ pub(crate) fn node_of_copy(copy: &ResolvedInstance, datacenter: &Arc<str>) -> No
     let mut node = node(&address, None, datacenter);
     let copied = Attributes::of(copy).unwrap_or_default().node_meta;
     node.meta.get_or_insert_default().extend(copied);
-    (node.id, node.name) = (node_id(&name), name);
+    node.id = node_id(&name);
+    node.name = name;
     node
 }
 

@@ -48,11 +48,10 @@ pub(crate) async fn own(call: Arc<Call>) -> Result<Response, Refusal> {
     let render = |_: &View| {
         let members = call.members();
         let own = members.iter().find(|member| member.is_local);
-        let (entries, of_keys) = (call.shared.index.entries(), &call.shared.key_queries);
-        let (waiting, wakeups) = (
-            entries.topics.waiting() + of_keys.waiting(),
-            entries.topics.wakeups() + of_keys.wakeups(),
-        );
+        let entries = call.shared.index.entries();
+        let of_keys = &call.shared.key_queries;
+        let waiting = entries.topics.waiting() + of_keys.waiting();
+        let wakeups = entries.topics.wakeups() + of_keys.wakeups();
         drop(entries);
         let is_leader = own.is_some_and(|own| own.is_leader);
         let agent = json!({
@@ -129,10 +128,8 @@ pub(crate) async fn services(call: Arc<Call>) -> Result<Response, Refusal> {
 pub(crate) async fn checks(call: Arc<Call>) -> Result<Response, Refusal> {
     let response = respond_with_list(call, Needs::Index, |call, view| {
         with_filter(call, &shapes::CHECK, |filter| {
-            let (node, services) = (
-                super::catalog::visible_node(call, view, &call.agent),
-                services_on(call, view, &call.agent),
-            );
+            let node = super::catalog::visible_node(call, view, &call.agent);
+            let services = services_on(call, view, &call.agent);
             let services = services.map(|mut service| {
                 separate_withheld(&mut service.checks);
                 service
@@ -168,7 +165,8 @@ pub(crate) async fn service(call: Arc<Call>) -> Result<Response, Refusal> {
             let reply = Reply::json(&call, &value)?.with_header("x-consul-contenthash", &hash);
             return reply.send(&call);
         }
-        let (topic, revision) = (Topic::service(&found.name), view.0.revision());
+        let topic = Topic::service(&found.name);
+        let revision = view.0.revision();
         drop(view);
         let changed = async {
             tokio::select! {

@@ -58,7 +58,8 @@ pub(super) async fn body(
     let is_restricted = *view.0.readable() != ReadableServices::All && view.0.may_register_any();
     let caller = is_restricted.then(|| call.admitted.registry().caller_key());
     let key = (call.cache_key(), view.0.readable().clone(), caller);
-    let (version, revision) = (version(call, topic), view.0.revision());
+    let version = version(call, topic);
+    let revision = view.0.revision();
     // The index may contain a change that the view lacks.
     let needed = changed.min(revision);
     let find = move |call: &Call, key: &Key, version: &str| call.shared.responses.get(key, |known| known == version);

@@ -33,7 +33,8 @@ struct NodeServices<T> {
 pub(crate) async fn datacenters(call: Arc<Call>) -> Result<Response, Refusal> {
     let response = respond_with_list(call, Needs::Index, |call, view| {
         call.check_origin(view)?;
-        let (own, entries) = (&*call.shared.datacenter, call.shared.index.entries());
+        let own = &*call.shared.datacenter;
+        let entries = call.shared.index.entries();
         let readable = (entries.origins.keys()).filter(|(_, service)| view.0.readable().contains(service));
         let origins = readable.map(|(origin, _)| origin.as_str()).filter(|name| *name != own);
         let mut names: Vec<&str> = iter::once(own).chain(origins).collect();
@@ -205,7 +206,8 @@ pub(super) fn node_services(call: &Call, view: &View, name: &str) -> Option<(Nod
     let mut members = members::services(&call.members(), view);
     members.retain(|service| service.node.name == *name);
     let node = listed_node(call, view, name)?;
-    let (shared, visible) = (Arc::new(node.clone()), Arc::new(visible_node(call, view, name)));
+    let shared = Arc::new(node.clone());
+    let visible = Arc::new(visible_node(call, view, name));
     let instances = lookup::services_on(call, view, name, None)
         .into_iter()
         .chain(lookup::copies_on(call, view, name));

@@ -69,7 +69,8 @@ where
         .flat_map(|node| &node.checks)
         .map(|check| (check.clone(), None));
     let of_services = services.into_iter().flat_map(|mut service| {
-        let (checks, service) = (mem::take(&mut service.checks), Rc::new(service));
+        let checks = mem::take(&mut service.checks);
+        let service = Rc::new(service);
         checks.into_iter().map(move |check| (check, Some(Rc::clone(&service))))
     });
     let mut checks: Vec<_> = of_node

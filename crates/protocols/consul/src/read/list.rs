@@ -129,7 +129,9 @@ impl List {
             }
         };
         let entries = call.shared.index.entries();
-        let (mut parts, mut nodes, mut records) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        let mut parts = BTreeSet::new();
+        let mut nodes = BTreeSet::new();
+        let mut records = BTreeSet::new();
         for change in entries.changes.since(revision)? {
             if change.key.namespace == *NODES {
                 records.insert(&change.node);
@@ -173,7 +175,9 @@ fn has_independent_parts(view: &View) -> bool {
 
 impl Renderer<'_> {
     fn add_all(&mut self) -> Result<(), Refusal> {
-        let (call, view, filter) = (self.call, self.view, self.filter);
+        let call = self.call;
+        let view = self.view;
+        let filter = self.filter;
         match self.list {
             List::Nodes | List::State => {
                 for node in nodes(call, view).take_while(|_| filter.has_time()) {
@@ -194,7 +198,8 @@ impl Renderer<'_> {
     }
 
     fn add_part(&mut self, part: &Part) -> Result<(), Refusal> {
-        let (call, view) = (self.call, self.view);
+        let call = self.call;
+        let view = self.view;
         match part {
             Part::Node(name) => listed_node(call, view, name).map_or(Ok(()), |node| self.add_node(&node)),
             Part::Instance(key) => view.instance(key).map_or(Ok(()), |found| self.add_instance(&found)),
@@ -307,10 +312,8 @@ impl Renderer<'_> {
             }
         });
         if !instances.is_empty() {
-            let (name, tags) = (
-                names::decode(key.service.as_str()),
-                instances.iter().flat_map(view::tags),
-            );
+            let name = names::decode(key.service.as_str());
+            let tags = instances.iter().flat_map(view::tags);
             self.add_tags(Part::Service(key.clone()), &name, tags.collect());
         }
     }
@@ -331,7 +334,8 @@ impl Renderer<'_> {
 
     /// An instance as a service on its node, with its effective weights.
     fn service(&mut self, instance: &ResolvedInstance) -> Service {
-        let (name, may_change) = (ServiceId::of(instance).node, self.view.may_change(instance.key()));
+        let name = ServiceId::of(instance).node;
+        let may_change = self.view.may_change(instance.key());
         (self.last_node).take_if(|(node, last_may_change)| node.name != name || *last_may_change != may_change);
         let visible = || (Arc::new(self.view.visible_node(&name, [instance.key()])), may_change);
         Service {

@@ -54,7 +54,8 @@ impl Registration {
             name: finish(call, fields)?,
         };
         let mut service = service.map(ServiceDefinition::parse_external).transpose()?;
-        let (mut node_checks, mut service_checks) = (Vec::new(), Vec::new());
+        let mut node_checks = Vec::new();
+        let mut service_checks = Vec::new();
         for fields in checks {
             let check = CheckDefinition::parse_external(fields)?;
             match &mut service {
@@ -86,7 +87,8 @@ impl Deregistration {
 
 /// Reads the fields that both requests have. Returns the name of the node.
 fn finish(call: &Call, mut fields: Fields) -> Result<String, Refusal> {
-    let (node, datacenter) = (fields.text("Node")?, fields.text("Datacenter")?);
+    let node = fields.text("Node")?;
+    let datacenter = fields.text("Datacenter")?;
     take_scope(&mut fields)?;
     // Python clients repeat their token in the body.
     fields.ignore(&["WriteRequest", "Token"]);

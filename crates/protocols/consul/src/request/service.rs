@@ -208,7 +208,8 @@ fn weights(mut fields: Fields) -> Result<Option<Weights>, Refusal> {
     if fields.is_empty() {
         return Ok(None);
     }
-    let (passing, warning) = (fields.integer("Passing")?, fields.integer("Warning")?);
+    let passing = fields.integer("Passing")?;
+    let warning = fields.integer("Warning")?;
     fields.finish()?;
     if passing < 1 {
         return Err(Refusal::bad_request("Invalid Weights: Passing must be greater than 0"));

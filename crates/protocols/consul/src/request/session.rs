@@ -162,9 +162,12 @@ fn invalid_duration(text: &str) -> String {
 
 impl Description {
     fn parse(fields: &mut Fields) -> Result<Self, Refusal> {
-        let (has_checks, has_node_checks) = (fields.has("Checks"), fields.has("NodeChecks"));
-        let (lists_node_checks, lists_service_checks) = (fields.is_set("NodeChecks"), fields.is_set("ServiceChecks"));
-        let (mut checks, node_checks) = (fields.texts("Checks")?, fields.texts("NodeChecks")?);
+        let has_checks = fields.has("Checks");
+        let has_node_checks = fields.has("NodeChecks");
+        let lists_node_checks = fields.is_set("NodeChecks");
+        let lists_service_checks = fields.is_set("ServiceChecks");
+        let mut checks = fields.texts("Checks")?;
+        let node_checks = fields.texts("NodeChecks")?;
         // An empty list in either field removes the checks of both.
         let node_checks = match (has_checks && checks.is_empty(), has_node_checks) {
             (true, _) => Some(Vec::new()),
@@ -175,7 +178,8 @@ impl Description {
             checks.clear();
         }
         let service_checks = fields.objects("ServiceChecks")?.into_iter().map(|mut check| {
-            let (id, namespace) = (check.text("ID")?, check.text("Namespace")?);
+            let id = check.text("ID")?;
+            let namespace = check.text("Namespace")?;
             Ok(ServiceCheck { id, namespace })
         });
         let service_checks = service_checks.collect::<Result<_, Refusal>>()?;

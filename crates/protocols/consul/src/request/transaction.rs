@@ -85,7 +85,8 @@ impl Transaction {
 
     fn parts(body: &[u8]) -> Result<Vec<Parts>, Refusal> {
         let operations = Fields::parse_list(body, ("api.TxnOps", "api.TxnOp"))?;
-        let (count, max) = (operations.len(), Verbs::COUNT_MAX);
+        let count = operations.len();
+        let max = Verbs::COUNT_MAX;
         if count > max {
             let text = format!("Transaction contains too many operations ({count} > {max})");
             return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, text));
@@ -111,7 +112,8 @@ impl Transaction {
 impl Parts {
     fn parse(mut fields: Fields) -> Result<Self, Refusal> {
         let short = |text: String| text.chars().take(REPEATED_LEN_MAX).collect();
-        let (key, value) = (fields.text("Key")?, bytes(fields.take("Value"))?);
+        let key = fields.text("Key")?;
+        let value = bytes(fields.take("Value"))?;
         if value.len() > VALUE_LEN_MAX {
             let text = format!(
                 "Value for key {key:?} is too large ({} > {VALUE_LEN_MAX} bytes)",

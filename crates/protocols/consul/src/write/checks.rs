@@ -49,7 +49,8 @@ pub(crate) async fn deregister(call: Arc<Call>) -> Result<(), Refusal> {
 }
 
 async fn plan_deregistration(mut plan: Plan<'_>) -> Result<Plan<'_>, Refusal> {
-    let (call, found) = (plan.call, find(&plan).await?);
+    let call = plan.call;
+    let found = find(&plan).await?;
     remove(&mut plan, &found, &call.argument).await?;
     Ok(plan)
 }
@@ -87,7 +88,8 @@ pub(crate) async fn fail(call: Arc<Call>) -> Result<(), Refusal> {
 /// Reports the result in the body.
 pub(crate) async fn update(call: Arc<Call>) -> Result<(), Refusal> {
     let mut fields = call.fields().await?;
-    let (status, output) = (fields.text("Status")?, fields.text("Output")?);
+    let status = fields.text("Status")?;
+    let output = fields.text("Output")?;
     fields.finish()?;
     let verdict = parse_status(&status);
     let verdict = verdict.ok_or_else(|| Refusal::bad_request(format!("Invalid check status: '{status}'")))?;
@@ -129,7 +131,8 @@ async fn plan_report<'a>(mut plan: Plan<'a>, verdict: Verdict, output: &str) -> 
         if !plan.has_room(true) {
             break;
         }
-        let (key, attributes) = (instance.key(), Attributes::of(&instance).unwrap_or_default());
+        let key = instance.key();
+        let attributes = Attributes::of(&instance).unwrap_or_default();
         plan.call.authorize(key).await?;
         let name: CheckName = checks::name(&ServiceId::of(&instance).id, id).parse()?;
         let lease = instance.lease().filter(|_| attributes.has_ttl(name.as_str()));

@@ -107,7 +107,8 @@ impl Edit {
 
     /// The registration of an instance as it is.
     pub(super) fn of(instance: &ResolvedInstance, id: &ServiceId, node_address: &str) -> Self {
-        let (spec, attributes) = (instance.spec(), Attributes::of(instance).unwrap_or_default());
+        let spec = instance.spec();
+        let attributes = Attributes::of(instance).unwrap_or_default();
         let endpoints = spec.endpoints().as_slice();
         let target = |endpoint: &Endpoint| Target {
             host: endpoint.address.to_string(),
@@ -184,7 +185,8 @@ impl Edit {
             .weights
             .map(|weights| weights.passing.saturating_mul(WEIGHT_UNIT));
         self.metadata.clone_from(&service.meta);
-        (self.region, self.zone) = (service.region.clone(), service.zone.clone());
+        self.region.clone_from(&service.region);
+        self.zone.clone_from(&service.zone);
         self.defined_tags = Some(service.tags.clone());
         self.reached_host = None;
         self.attributes = Attributes {

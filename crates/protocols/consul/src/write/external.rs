@@ -133,7 +133,8 @@ async fn edit_record(plan: &mut Plan<'_>, name: &str, registration: &Registratio
 
 /// Refuses a client that may neither read nor change a node. A service shows its node to its readers.
 async fn authorize_node(plan: &Plan<'_>, name: &str) -> Result<(), Refusal> {
-    let (call, view) = (plan.call, &plan.view);
+    let call = plan.call;
+    let view = &plan.view;
     if name == call.agent || may_read_node(call, view, name) {
         return Ok(());
     }

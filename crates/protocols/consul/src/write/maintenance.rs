@@ -147,7 +147,8 @@ fn is_set_by_operator(instance: &ResolvedInstance) -> bool {
 fn current(instance: &ResolvedInstance) -> Attributes {
     let mut attributes = Attributes::of(instance).unwrap_or_default();
     if instance.instance.availability() == Availability::Enabled {
-        (attributes.maintenance, attributes.is_in_node_maintenance) = (None, false);
+        attributes.maintenance = None;
+        attributes.is_in_node_maintenance = false;
     }
     attributes
 }

@@ -135,7 +135,8 @@ pub(super) async fn put(
     });
     edit.attributes.has_shared_id |= replaced.iter().filter_map(Attributes::of).any(|old| old.has_shared_id);
     plan.mark_shared_ids(&key, &id, &mut edit.attributes);
-    let (agent, sources) = (&plan.call.agent, &mut edit.attributes.sources);
+    let agent = &plan.call.agent;
+    let sources = &mut edit.attributes.sources;
     if !service.is_external && agent != node && !sources.contains(agent) {
         sources.insert(0, agent.clone());
         sources.truncate(SOURCES_MAX);

@@ -20,7 +20,8 @@ impl Plan<'_> {
     pub(super) fn mark_shared_ids(&mut self, key: &InstanceKey, id: &ServiceId, attributes: &mut Attributes) {
         let mut others: BTreeMap<InstanceKey, (ResolvedInstance, Attributes)> = BTreeMap::new();
         let mut mark = |other: ResolvedInstance, change: &dyn Fn(&ServiceId, &mut Attributes)| {
-            let (id, attributes) = (ServiceId::of(&other), Attributes::of(&other).unwrap_or_default());
+            let id = ServiceId::of(&other);
+            let attributes = Attributes::of(&other).unwrap_or_default();
             change(
                 &id,
                 &mut others.entry(other.key().clone()).or_insert((other, attributes)).1,

@@ -84,7 +84,8 @@ impl Connections {
 
 impl State {
     fn insert(&mut self, caller: CallerKey, is_busy: bool, abort: AbortHandle) -> Rank {
-        (self.len, self.sequence) = (self.len + 1, self.sequence + 1);
+        self.len += 1;
+        self.sequence += 1;
         let rank = Rank {
             is_busy,
             sequence: self.sequence,

@@ -130,7 +130,8 @@ impl<'a> Pipeline<'a> {
     }
 
     fn start(&mut self, query: Query) {
-        let (dns, source) = (self.dns, self.source);
+        let dns = self.dns;
+        let source = self.source;
         let responding = async move {
             let response = dns.respond(&query, source, Transport::Tcp).await;
             (query, response)

@@ -115,7 +115,8 @@ impl Index {
             .filter(|it| it.after.is_none())
             .filter_map(|it| it.before.as_ref());
         for instance in removed {
-            let (name, now) = (Name::of(&instance.instance), Some(self.clock.now()));
+            let name = Name::of(&instance.instance);
+            let now = Some(self.clock.now());
             if self.catalog.get(&name, &ReadableServices::All).is_none() {
                 self.catalog.put(instance.clone(), now);
                 self.catalog.remove(&name, instance.key(), now);
@@ -129,7 +130,9 @@ impl Index {
     /// The first state has no predecessor, so its recent registrations count. A client that lacks none of these and still
     /// has a removed instance computes another hash.
     async fn compare(&mut self, state: &ReadableCatalog, key: &ServiceKey, is_first_state: bool) {
-        let (previous, now, now_ms) = (self.catalog.clone(), self.clock.now(), self.clock.wall_ms());
+        let previous = self.catalog.clone();
+        let now = self.clock.now();
+        let now_ms = self.clock.wall_ms();
         let service = self.feed.compare(state, key);
         for entry in previous.of_service(key) {
             let current = service.as_ref().and_then(|it| it.get(&entry.key().id));

@@ -125,7 +125,8 @@ impl access_server::Access for AccessService {
     ) -> Result<Response<pb::CreateTokenResponse>, Status> {
         let (registry, message, time_left) = accept(request);
         let request = CreateToken::try_from(message)?;
-        let (roles, text) = (request.roles().clone(), request.text().cloned());
+        let roles = request.roles().clone();
+        let text = request.text().cloned();
         let call =
             registry
                 .access()

@@ -58,10 +58,8 @@ impl Services {
         let (head, body) = request.into_parts();
         let method = methods::method(head.uri.path());
         let operation = method.map_or(methods::UNKNOWN, |method| method.operation);
-        let (credentials, time_limit) = (
-            Credentials::of_request(&head),
-            grpc_timeout::from_headers(&head.headers),
-        );
+        let credentials = Credentials::of_request(&head);
+        let time_limit = grpc_timeout::from_headers(&head.headers);
         let call = match gateway.admit(operation, credentials, time_limit).await {
             Ok(call) => call,
             Err(error) => return Status::from(error).into_http(),

@@ -11,7 +11,8 @@ pub(super) fn status(error: Error) -> Status {
 
 /// The status for an error of the gRPC library, which occurred before a handler received the request.
 pub(super) fn library_error(status: &Status, method: &str) -> Status {
-    let (code, message) = (status.code(), status.message());
+    let code = status.code();
+    let message = status.message();
     if code == Code::OutOfRange {
         return Reason::RequestTooLarge.status(format!("the request is too large, split it ({message})"));
     }

@@ -53,7 +53,8 @@ impl governance_server::Governance for GovernanceService {
         let members: Vec<_> = value.members.into_iter().map(|it| observation(it, now_ms)).collect();
         // `None` is less than any time.
         let observed_ms = members.iter().map(|member| member.observed_ms).min().flatten();
-        let (mut callers, mut readers) = (Vec::new(), Vec::new());
+        let mut callers = Vec::new();
+        let mut readers = Vec::new();
         for found in value.callers {
             let is_reader = !matches!(found.record.scope, WatchScope::Service(_));
             let list = if is_reader { &mut readers } else { &mut callers };

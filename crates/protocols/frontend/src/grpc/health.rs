@@ -112,7 +112,8 @@ impl HealthWatch {
         loop {
             // Marked as seen before it is read, so that no change is missed.
             self.health.serving.mark_unchanged();
-            let (status, is_stopping) = (self.health.status(), self.health.is_stopping());
+            let status = self.health.status();
+            let is_stopping = self.health.is_stopping();
             if self.sent.replace(status) != Some(status) {
                 return Some((status, self));
             }

@@ -112,7 +112,8 @@ impl keys_server::Keys for KeysService {
             .keys()
             .preview_rollback(scope, to, call.time_left())
             .await;
-        let (preview, worker) = (preview.map_err(status)?, call.worker().await?);
+        let preview = preview.map_err(status)?;
+        let worker = call.worker().await?;
         let WithHeader { header, value } = worker.run(preview).await?.map_err(status)?;
         Ok(Response::new(pb::PreviewRollbackResponse {
             header: Some(response::header(header)),

@@ -39,7 +39,8 @@ impl locks_server::Locks for LocksService {
     async fn acquire_lock(&self, request: Request<pb::AcquireLockRequest>) -> Written {
         let (call, message) = accept_call(request);
         let acquire = AcquireLock::try_from(message)?;
-        let (registry, until) = (call.registry(), Instant::now() + acquire.wait);
+        let registry = call.registry();
+        let until = Instant::now() + acquire.wait;
         loop {
             let attempt = registry
                 .keys()

@@ -34,7 +34,8 @@ impl operator_server::Operator for OperatorService {
         request: Request<pb::SetOverrideRequest>,
     ) -> Result<Response<pb::SetOverrideResponse>, Status> {
         let (admitted, message) = accept_call(request);
-        let (registry, time_left) = (admitted.registry(), admitted.time_left());
+        let registry = admitted.registry();
+        let time_left = admitted.time_left();
         let SetOverride {
             spec,
             expires_after,
@@ -71,7 +72,8 @@ impl operator_server::Operator for OperatorService {
         request: Request<pb::ClearOverrideRequest>,
     ) -> Result<Response<pb::ClearOverrideResponse>, Status> {
         let (admitted, message) = accept_call(request);
-        let (registry, time_left) = (admitted.registry(), admitted.time_left());
+        let registry = admitted.registry();
+        let time_left = admitted.time_left();
         let ClearOverride {
             target,
             force,

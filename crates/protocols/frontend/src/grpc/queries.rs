@@ -59,7 +59,8 @@ impl queries_server::Queries for QueriesService {
             .authorize(permission, Consistency::Stale, call.time_left());
         authorized.await.map_err(status)?;
         let id = message.id.parse::<QueryId>().field("id")?;
-        let (worker, json) = (call.worker().await?, message.definition);
+        let worker = call.worker().await?;
+        let json = message.definition;
         let definition = worker.run(move || queries::parse(json.as_bytes())?.to_stored()).await?;
         let definition =
             definition.map_err(|error| Reason::InvalidArgument.status(format!("{:.512}", error.to_string())))?;

@@ -176,13 +176,15 @@ impl registry_server::Registry for RegistryService {
     ) -> Result<Response<pb::DeregisterResponse>, Status> {
         let (admitted, mut message) = accept_call(request);
         let condition = message.take_condition()?;
-        let (registry, time_left) = (admitted.registry(), admitted.time_left());
+        let registry = admitted.registry();
+        let time_left = admitted.time_left();
         let Keyed {
             write,
             key: request_key,
         } = message.try_into()?;
         let WithPropagation::<Deregister> { write, propagate } = write;
-        let (wait, scope) = (PropagationWait::new(&admitted, propagate), scope(&write.key));
+        let wait = PropagationWait::new(&admitted, propagate);
+        let scope = scope(&write.key);
         let (header, existed) = if let Some(condition) = condition {
             let write = (Write::Deregister(write), condition);
             let (header, done) = atomic::write_if(registry, write, request_key, time_left).await?;
@@ -208,13 +210,15 @@ impl registry_server::Registry for RegistryService {
     ) -> Result<Response<pb::SetAvailabilityResponse>, Status> {
         let (admitted, mut message) = accept_call(request);
         let condition = message.take_condition()?;
-        let (registry, time_left) = (admitted.registry(), admitted.time_left());
+        let registry = admitted.registry();
+        let time_left = admitted.time_left();
         let Keyed {
             write,
             key: request_key,
         } = message.try_into()?;
         let WithPropagation::<SetAvailability> { write, propagate } = write;
-        let (wait, scope) = (PropagationWait::new(&admitted, propagate), scope(&write.key));
+        let wait = PropagationWait::new(&admitted, propagate);
+        let scope = scope(&write.key);
         let (header, generation, changed) = if let Some(condition) = condition {
             let write = (Write::SetAvailability(write), condition);
             let (header, done) = atomic::write_if(registry, write, request_key, time_left).await?;

@@ -50,7 +50,8 @@ async fn targets(mut request: HttpRequest) -> Result<Response, Failure> {
         query.include = Include::All.into();
     }
     wait_for_consistency(&request.rpc, &mut query).await?;
-    let (port, protocol) = (query.port, query.protocol.clone());
+    let port = query.port;
+    let protocol = query.protocol.clone();
     let mut groups = InstanceList::new(&request.rpc).await?;
     groups.add(query, |instance| group(instance, port, &protocol)).await?;
     json_response(&request.rpc.call, groups.finish("", ""))

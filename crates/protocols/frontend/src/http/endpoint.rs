@@ -98,7 +98,8 @@ impl Endpoint {
         // Clients and people add a slash at the end now and then.
         let accepts_slash = self.operation.class != Class::Exempt && paths[0] == self.path;
         paths.extend(accepts_slash.then(|| format!("{}/", self.path)));
-        let (endpoint, shared) = (Arc::new(self), Arc::clone(shared));
+        let endpoint = Arc::new(self);
+        let shared = Arc::clone(shared);
         let handler = async move |parameters: PathParameters, request: Request| {
             let responded = endpoint.respond(shared, parameters, request).await;
             responded.unwrap_or_else(|failure| failure.marked(endpoint.error_mark.clone()).into_response())
@@ -116,7 +117,8 @@ impl Endpoint {
         request: Request,
     ) -> Result<Response, Failure> {
         let (head, body) = request.into_parts();
-        let (gateway, credentials) = (&shared.gateway, Credentials::of_request(&head));
+        let gateway = &shared.gateway;
+        let credentials = Credentials::of_request(&head);
         let body = gateway.body(body);
         let call = gateway.admit(self.operation, credentials, None).await?;
         let request = HttpRequest {
@@ -152,7 +154,8 @@ impl HttpRequest {
 
     /// The same. With `is_raw`, the body is the field `value`.
     pub(super) async fn take_fields_with(&mut self, is_raw: bool) -> Result<Map<String, Json>, Failure> {
-        let (call, query) = (&self.rpc.call, self.head.uri.query());
+        let call = &self.rpc.call;
+        let query = self.head.uri.query();
         let body = match self.body.get_mut().take() {
             Some(body) => call.read(body).await?,
             None => ReadBody::default(),

@@ -59,7 +59,8 @@ impl Reads {
         };
         let admitted = self.admit(rpc.call.caller(), rpc.call.time_left(), response, read_again);
         let (_admission, response) = admitted.await?;
-        let (recent, encoded) = (Arc::clone(&self.recent), response.clone());
+        let recent = Arc::clone(&self.recent);
+        let encoded = response.clone();
         let worker = rpc.call.encoder().await?;
         let json = worker.run(move || recent.to_json(key, output, &encoded)).await?;
         Ok((response, json.map_err(|error| internal(&error))?))

@@ -61,7 +61,8 @@ impl Rpc {
     ) -> Result<Messages, Status> {
         let body = Body::from_stream(messages.map(|message| Ok::<_, Infallible>(with_prefix(&message))));
         let (mut head, ()) = Request::new(()).into_parts();
-        (head.method, head.version) = (http::Method::POST, Version::HTTP_2);
+        head.method = http::Method::POST;
+        head.version = Version::HTTP_2;
         head.uri = Uri::from_static(method.path);
         head.headers.insert(MAX_RESPONSE_BYTES, RESPONSE_LEN_MAX.into());
         if let Some(connection) = &self.connection {

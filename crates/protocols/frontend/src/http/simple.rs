@@ -32,7 +32,9 @@ struct Answer {
 
 /// The routes. One that does the same as a gRPC method has the name of that method.
 pub(super) fn endpoints() -> impl Iterator<Item = Endpoint> {
-    let (get, post, either) = (&[Method::GET], &[Method::POST], &[Method::GET, Method::POST]);
+    let get = &[Method::GET];
+    let post = &[Method::POST];
+    let either = &[Method::GET, Method::POST];
     let read = Requirement::Service(ServiceAction::Read);
     let register = Requirement::Service(ServiceAction::Register);
     let register = unary("Registry.Register", register, Effect::Changes);
@@ -83,7 +85,8 @@ where
     F: Future<Output = Result<Answer, Failure>> + Send + 'static,
 {
     let handler = move |mut http: HttpRequest| async move {
-        let (call, fields) = (http.call().clone(), http.take_fields().await?);
+        let call = http.call().clone();
+        let fields = http.take_fields().await?;
         let Answer { code, text } = respond(SimpleRequest { http, fields }).await?;
         Ok::<Response, _>((code, json_response(&call, text)?).into_response())
     };

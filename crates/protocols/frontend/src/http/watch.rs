@@ -201,7 +201,8 @@ impl EventStream {
             let is_first = parsed.kind() != "opened";
             let event = self.translate(&message)?;
             if self.must_wait(&message, &event) {
-                (self.deferred, self.sent) = (Some(message), None);
+                self.deferred = Some(message);
+                self.sent = None;
                 break;
             }
             // The event counts as unread from now on, also if the connection never polls the body.
@@ -281,7 +282,8 @@ fn parse(message: &Bytes, is_of_keys: bool) -> Result<WatchMessage, Failure> {
 }
 
 fn event(message: &WatchMessage) -> Event {
-    let (kind, position) = (message.kind(), message.position());
+    let kind = message.kind();
+    let position = message.position();
     let id = position.map(|(epoch, revision)| format!("id: {epoch}-{revision}\n"));
     let text = format!("event: {kind}\n{}data: {}\n\n", id.unwrap_or_default(), message.json());
     Event {

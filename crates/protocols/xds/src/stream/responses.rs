@@ -84,7 +84,9 @@ impl Stream {
     async fn build(&mut self, kind: Kind, admitted: Option<Arc<Name>>) -> Result<Response, Error> {
         // Loaded after the changes were taken, so that it contains them.
         let catalog = self.catalog()?;
-        let (epoch, revision, session) = (self.epoch, catalog.revision(), self.session_id);
+        let epoch = self.epoch;
+        let revision = catalog.revision();
+        let session = self.session_id;
         let mut response = Response::new(
             kind,
             Version {

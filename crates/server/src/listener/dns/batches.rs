@@ -108,7 +108,8 @@ fn send_from(socket: &UdpSocket, local: Option<IpAddr>, datagrams: &[Datagram]) 
     let mut headers = MultiHeaders::<SockaddrStorage>::preallocate(datagrams.len(), space);
     let slices: Vec<_> = datagrams.iter().map(|one| [IoSlice::new(&one.bytes)]).collect();
     let clients: Vec<_> = datagrams.iter().map(|one| Some(one.client.into())).collect();
-    let (socket, control) = (socket.as_raw_fd(), control.as_slice());
+    let socket = socket.as_raw_fd();
+    let control = control.as_slice();
     // The addresses are borrowed, because the headers point to them.
     Ok(sendmmsg(socket, &mut headers, &slices, &clients, control, MsgFlags::empty())?.count())
 }

@@ -13,7 +13,8 @@ pub(super) fn prepare(socket: &UdpSocket) -> io::Result<()> {
 /// Receives a datagram that has arrived.
 pub(super) fn receive(socket: &UdpSocket, buffer: &mut [u8]) -> io::Result<Vec<Datagram>> {
     let (len, client) = socket.try_recv_from(buffer)?;
-    let (bytes, local) = (buffer[..len].to_vec(), None);
+    let bytes = buffer[..len].to_vec();
+    let local = None;
     Ok(vec![Datagram { bytes, client, local }])
 }
 

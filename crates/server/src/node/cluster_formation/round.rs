@@ -77,7 +77,8 @@ impl PeerRound {
 
     /// Silent addresses next to one that responds do not count: a host may have addresses on which no node listens.
     fn add(&mut self, entry: MemberAddress, responses: Responses) {
-        let (mut nodes, mut errors) = (BTreeSet::new(), Vec::new());
+        let mut nodes = BTreeSet::new();
+        let mut errors = Vec::new();
         for (address, response) in responses {
             match response.map(|report| (report.identity, report.run_id, report.bootstrap_progress)) {
                 Err(error) => errors.push(error),

@@ -47,7 +47,8 @@ async fn lapse_due_leases(lessor: &Lessor, leadership: Leadership) -> bool {
     }
     shared.sync_leases().await;
     let due = {
-        let (view, now) = (shared.consensus.view(), shared.clock.now());
+        let view = shared.consensus.view();
+        let now = shared.clock.now();
         shared.table().take_due(&view, now, PENDING_CHANGES_MAX)
     };
     let knows_restores = shared.consensus.view().feature_level() >= FeatureLevel::LAST_RESORT;

@@ -212,7 +212,8 @@ impl LeaseTable {
         entry.token = TokenTag::of(record.token());
         if record.lapsed().is_some() {
             // An entry that is still in the wheel is ignored later.
-            (entry.phase, entry.ttl) = (LapsePhase::Idle, None);
+            entry.phase = LapsePhase::Idle;
+            entry.ttl = None;
             entry.set_load(None, &self.load_changes);
             self.proposed.remove(&id);
             return;
@@ -222,7 +223,8 @@ impl LeaseTable {
             return;
         }
         if let Some(updates) = &mut self.updates {
-            (entry.renewed_ms, entry.is_estimate) = (now_ms, false);
+            entry.renewed_ms = now_ms;
+            entry.is_estimate = false;
             updates.push(id);
         }
         if entry.load.is_some() {
@@ -299,7 +301,8 @@ impl LeaseTable {
     /// proposed from now on.
     pub(super) fn take_due(&mut self, state: &State, now: Duration, limit: usize) -> Vec<LeaseId> {
         let now_ms = self.clock.read_ms(now);
-        let (mut taken, mut changes) = (Vec::new(), 0);
+        let mut taken = Vec::new();
+        let mut changes = 0;
         while changes < limit
             && let Some(id) = self.due.next()
         {
@@ -421,7 +424,8 @@ impl LeaseTable {
     /// Returns the timing of a live lease.
     pub(super) fn timing(&self, id: LeaseId, now: Duration) -> Option<LeaseTiming> {
         let entry = self.entries.get(&id)?;
-        let (ttl, now_ms) = (entry.ttl?, self.clock.read_ms(now));
+        let ttl = entry.ttl?;
+        let now_ms = self.clock.read_ms(now);
         let age_ms = now_ms.saturating_sub(entry.renewed_ms);
         Some(LeaseTiming {
             renewed_ago: Duration::from_millis(age_ms),
@@ -584,7 +588,8 @@ impl LeaseTable {
         let mut last = None;
         let mut visited = 0;
         for (id, entry) in self.entries.range_mut((start, Unbounded)).take(limit) {
-            (entry.renewed_ms, entry.is_estimate) = (entry.renewed_ms.max(self.reset_ms), false);
+            entry.renewed_ms = entry.renewed_ms.max(self.reset_ms);
+            entry.is_estimate = false;
             last = Some(*id);
             visited += 1;
         }

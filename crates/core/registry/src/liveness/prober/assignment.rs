@@ -37,7 +37,8 @@ async fn run(own: MemberId, consensus: Consensus, clock: Arc<dyn Clock>) {
         if consensus.leader() != Some(own) || view.probed_instance_count() == 0 {
             continue;
         }
-        let (status, now) = (consensus.status(), clock.now());
+        let status = consensus.status();
+        let now = clock.now();
         if status.role != Role::Leader {
             continue;
         }

@@ -79,7 +79,8 @@ impl ProbeHandler for Confirmations {
         let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else {
             return Box::pin(async { Err("too many probes for other members".to_owned()) });
         };
-        let (consensus, client) = (self.consensus.clone(), self.client.clone());
+        let consensus = self.consensus.clone();
+        let client = self.client.clone();
         let (mut sender, receiver) = oneshot::channel();
         // Requests arrive on the thread of raft, which TLS handshakes must not delay.
         self.tasks

@@ -71,7 +71,8 @@ impl FlapDamping {
                 && !may_remove_instance(transition, state)
             {
                 if !std::mem::replace(&mut self.has_warned, true) {
-                    let (instance, check) = (key, &transition.check);
+                    let instance = key;
+                    let check = &transition.check;
                     tracing::warn!(%instance, %check, "delaying the recoveries of flapping checks");
                 }
                 return false;
@@ -91,7 +92,8 @@ impl FlapDamping {
 
     fn prune(&mut self, now: Duration) {
         if now >= self.pruned_at + FLAP_WINDOW {
-            (self.pruned_at, self.has_warned) = (now, false);
+            self.pruned_at = now;
+            self.has_warned = false;
             self.recoveries.retain(|_, it| now < it.at + FLAP_WINDOW);
             self.earned_at.retain(|_, at| *at > now);
         }
@@ -101,7 +103,8 @@ impl FlapDamping {
 /// Whether a check that stays critical can remove its instance, which a withheld recovery must never cause.
 fn may_remove_instance(transition: &CheckTransition, state: &State) -> bool {
     state.instance(&transition.key).is_some_and(|instance| {
-        let (checks, metadata) = (instance.spec().checks(), instance.spec().metadata());
+        let checks = instance.spec().checks();
+        let metadata = instance.spec().metadata();
         let index = checks.iter().position(|it| it.name == transition.check);
         // Below feature level 3, the Consul API has stored that time in its attributes.
         index.is_some_and(|index| checks.options(index).remove_after.is_some())

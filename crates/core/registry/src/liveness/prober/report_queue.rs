@@ -169,7 +169,8 @@ impl<Q: ConsensusApi> ReportBatcher<Q> {
 
     /// The next report that is not withheld.
     fn pop(&mut self) -> Option<CheckTransition> {
-        let (state, now) = (self.reader.current_view().state, self.clock.now());
+        let state = self.reader.current_view().state;
+        let now = self.clock.now();
         std::iter::from_fn(|| self.shared.pop()).find(|it| self.damping.admits(it, &state, now))
     }
 
@@ -177,7 +178,8 @@ impl<Q: ConsensusApi> ReportBatcher<Q> {
     fn next_batch(&mut self, first: CheckTransition) -> Vec<CheckTransition> {
         let state = self.reader.current_view().state;
         let count_on_node = |it: &CheckTransition| state.instances_on_node(&it.key).take(ON_NODES_MAX).count();
-        let (mut len, mut on_nodes) = (report_len(&first), count_on_node(&first));
+        let mut len = report_len(&first);
+        let mut on_nodes = count_on_node(&first);
         let mut transitions = vec![first];
         while transitions.len() < ITEMS_MAX
             && let Some(transition) = self.pop()
@@ -211,7 +213,7 @@ impl<Q: ConsensusApi> ReportBatcher<Q> {
             problem: error.to_string(),
         })?;
         // A report that is applied twice has the same effect as one.
-        self.route.propose(encoded.into(), Retry::Idempotent, &deadline).await?;
+        self.route.propose(encoded, Retry::Idempotent, &deadline).await?;
         Ok(())
     }
 }

@@ -85,7 +85,8 @@ fn set_targets(list: &mut TargetList, key: &ServiceKey, targets: Vec<CheckTarget
 
 /// Returns the checks of a service that this member runs.
 fn targets(own: MemberId, probers: &Probers, view: &State, service: &Service) -> Vec<CheckTarget> {
-    let (mut targets, mut team) = (Vec::new(), None);
+    let mut targets = Vec::new();
+    let mut team = None;
     for instance in service.instances() {
         for (index, (check, state)) in instance.checks().enumerate() {
             let is_own = || probers.of(instance.key(), &check.name, check.vantage).contains(&own);

@@ -98,7 +98,8 @@ pub(super) fn decide(
     };
     let best = spares().filter(|it| obstacle(it).is_none()).min_by_key(|spare| {
         let sizes = zone_sizes(voters().filter(|it| rules.is_responding(it.id)).chain([*spare]));
-        let (condition, has_no_zone) = (of(spare), spare.info.zone.is_none());
+        let condition = of(spare);
+        let has_no_zone = spare.info.zone.is_none();
         let is_lossy = condition.health == MemberHealth::LossyLink;
         (
             condition.has_stalled,
@@ -203,7 +204,8 @@ pub(super) fn blocked(message: String, advice: &str) -> Problem {
 }
 
 fn exchange_step(voter: &Member, spare: &Member, cause: ExchangeCause) -> SpareStep {
-    let (voter, spare) = (voter.id, spare.id);
+    let voter = voter.id;
+    let spare = spare.id;
     SpareStep::Exchange(Exchange { voter, spare, cause })
 }
 

@@ -41,7 +41,8 @@ impl History {
         self.records
             .retain(|id, _| status.members.iter().any(|it| it.id == *id));
         for member in &status.members {
-            let (record, role) = (self.records.entry(member.id).or_default(), member.info.target_role);
+            let record = self.records.entry(member.id).or_default();
+            let role = member.info.target_role;
             let previous = record.role.replace(role);
             if previous != Some(role) {
                 record.condition = Condition::default();
@@ -56,7 +57,8 @@ impl History {
     /// Records the process of a member. A restart may be too short to show as silence.
     pub(super) fn note_process(&mut self, id: MemberId, run_id: Option<RunId>) {
         if let Some(record) = self.records.get_mut(&id).filter(|it| it.run_id != run_id) {
-            (record.run_id, record.condition.running_for) = (run_id, Duration::ZERO);
+            record.run_id = run_id;
+            record.condition.running_for = Duration::ZERO;
         }
     }
 

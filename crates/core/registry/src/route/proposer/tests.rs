@@ -21,9 +21,7 @@ async fn propose(proposer: &Proposer, leader: u64) -> ProposeResult {
 
 async fn propose_within(proposer: &Proposer, leader: u64, time_left: Duration) -> ProposeResult {
     let command = Bytes::from_static(b"command");
-    proposer
-        .propose(member(leader), command.into(), time_left, pending())
-        .await
+    proposer.propose(member(leader), command, time_left, pending()).await
 }
 
 /// Lets all other tasks run until they wait.
@@ -138,7 +136,7 @@ async fn batch_length_is_limited() {
     script.set_proposal_results((1..=5).map(|revision| Ok(applied(revision))));
     let (proposer, _tasks) = proposer(&script);
     let large = Bytes::from(vec![0; BATCH_BYTES_MAX / 2]);
-    let all = join_all((0..5).map(|_| proposer.propose(member(1), large.clone().into(), LONG, pending()))).await;
+    let all = join_all((0..5).map(|_| proposer.propose(member(1), large.clone(), LONG, pending()))).await;
     assert!(all.iter().all(Result::is_ok), "{all:?}");
     assert_eq!(script.batches(), [2, 2, 1]);
 }

@@ -152,10 +152,8 @@ impl Plan {
             return Err(KeyRejection::Delayed { key, remaining_ms }.into());
         }
         check_grantor(state, key, lease)?;
-        let (token, delays) = (
-            state.lease(lease).and_then(LeaseRecord::token),
-            state.keys().delay_shares(),
-        );
+        let token = state.lease(lease).and_then(LeaseRecord::token);
+        let delays = state.keys().delay_shares();
         delays.check(Counted::LockDelays, token, 1)?;
         // Tokens may share a top-level prefix. All locks of this one count as if they were below it.
         let beside = state.keys().locks_beside(key);
@@ -257,6 +255,7 @@ fn check_grantor(state: &State, key: &Key, lease: LeaseId) -> Result<(), Rejecti
 
 /// The rejection of a write to a held key.
 pub(super) fn held(key: &Key, holder: KeyHolder) -> Rejection {
-    let (key, lease) = (KeyRejection::name(key.name.as_str()), holder.lease);
+    let key = KeyRejection::name(key.name.as_str());
+    let lease = holder.lease;
     KeyRejection::Held { key, lease }.into()
 }

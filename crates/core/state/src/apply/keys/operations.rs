@@ -124,10 +124,8 @@ impl Planner<'_> {
         if self.must_stop()? {
             return Ok(());
         }
-        let (state, scope) = (
-            self.state,
-            KeyScope::new(self.transaction.namespace.clone(), operation.range()),
-        );
+        let state = self.state;
+        let scope = KeyScope::new(self.transaction.namespace.clone(), operation.range());
         match operation {
             Operation::Put { value, flags, .. } => {
                 let key = scope.first();
@@ -173,7 +171,8 @@ impl Planner<'_> {
     }
 
     fn delete(&mut self, scope: &KeyScope) -> Result<(), Rejection> {
-        let (store, may_break) = (self.state.keys(), self.transaction.force || scope.range.is_prefix());
+        let store = self.state.keys();
+        let may_break = self.transaction.force || scope.range.is_prefix();
         let stored = store.list(scope, None).map(PackedEntry::key);
         for key in self.plan.planned_in(scope).into_iter().chain(stored) {
             self.examine(0)?;
@@ -194,7 +193,8 @@ impl Planner<'_> {
             let reason = format!("the cluster has not reached revision {to}: choose one from the history");
             return Err(Rejection::Invalid { reason });
         }
-        let (mut forgotten, mut deleted) = (0, self.plan.outcome.deleted.unwrap_or(0));
+        let mut forgotten = 0;
+        let mut deleted = self.plan.outcome.deleted.unwrap_or(0);
         if scope.range.is_prefix() {
             if store.has_lost_keys(scope, to) {
                 return Err(KeyRejection::VersionGone(KeyRejection::name(scope.range.as_str())).into());

@@ -82,7 +82,8 @@ impl Plan {
         };
         let new = || KeyEntry::new(key.clone(), Value::default(), self.stamp.clone());
         let mut entry = current.map_or_else(new, Arc::unwrap_or_clone);
-        (entry.value, entry.flags) = (value.clone(), flags);
+        entry.value = value.clone();
+        entry.flags = flags;
         self.replace(stored, key, Some(entry));
     }
 
@@ -131,7 +132,8 @@ impl Plan {
         crate::apply::quota_rules::check_keys(state, &self.writes)?;
         let store = state.keys();
         let before = store.counts();
-        let (mut keys, mut bytes) = (before.keys, before.bytes);
+        let mut keys = before.keys;
+        let mut bytes = before.bytes;
         // A store that is far above a lowered limit has no reserve left, but elections must go on.
         let is_exempt = |entry: &KeyEntry| !grows && entry.is_ephemeral() && before.locks < RESERVED_KEYS;
         for (key, new) in &self.writes {

@@ -41,7 +41,8 @@ pub(super) fn create(state: &mut State, grant: &SessionGrant, sender: Option<Sen
         session: Some(Arc::clone(&grant.session)),
         ..StrictLease::new(grant.lock_delay, &roles.unwrap_or_default())
     };
-    let (outcome, now) = (granted(&lease, Effect::Changed), state.revision());
+    let outcome = granted(&lease, Effect::Changed);
+    let now = state.revision();
     state.insert_lease(LeaseRecord::new(lease, Sequence::FIRST, now).with_strict(strict))?;
     state.keys_mut().note_session_change(now);
     Ok((outcome, Vec::new()))
@@ -53,7 +54,8 @@ fn check_new(state: &State, session: &ConsulSession) -> Result<(), Rejection> {
         return Err(Rejection::ConditionFailed { index });
     }
     let sessions = state.leases().sessions();
-    let (is_endless, is_dependent) = (session.never_ends(), !session.dependencies.is_empty());
+    let is_endless = session.never_ends();
+    let is_dependent = !session.dependencies.is_empty();
     state.check_sessions(&sessions.all, Counted::Sessions, 1)?;
     state.check_sessions(&sessions.endless, Counted::EndlessSessions, is_endless.into())?;
     state.check_sessions(&sessions.dependent, Counted::DependentSessions, is_dependent.into())

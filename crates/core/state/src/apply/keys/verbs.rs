@@ -184,7 +184,8 @@ impl Planner<'_> {
     fn write(&mut self, key: &Key, content: &Content, change: impl FnOnce(&mut KeyEntry)) {
         let new = || KeyEntry::new(key.clone(), Value::default(), self.plan.stamp.clone());
         let mut entry = self.plan.get(self.state, key).map_or_else(new, Arc::unwrap_or_clone);
-        (entry.value, entry.flags) = (content.value.clone(), content.flags);
+        entry.value = content.value.clone();
+        entry.flags = content.flags;
         change(&mut entry);
         self.plan.set(self.state, key.clone(), Some(entry));
         if self.is_transaction
@@ -215,7 +216,8 @@ impl Planner<'_> {
     }
 
     fn get_tree(&mut self, scope: &KeyScope) -> Result<(), Stop> {
-        let (state, first) = (self.state, self.results.len());
+        let state = self.state;
+        let first = self.results.len();
         let planned = self.plan.planned_in(scope);
         let stored = state.keys().list(scope, None).map(PackedEntry::unpack);
         for entry in stored.filter(|entry| !planned.contains(&entry.key)) {

@@ -139,7 +139,8 @@ fn parse_gap(is_lost: bool, path: Bytes, since: u64, until: u64) -> Result<KeyOb
         return Err(InvalidValue::new("gap", "its path is too long"));
     }
     let kind = if is_lost { GapKind::Lost } else { GapKind::Skipped };
-    let (since, until) = (Revision::new(since), Revision::new(until));
+    let since = Revision::new(since);
+    let until = Revision::new(until);
     Ok(KeyObject::Gap(kind, path, Gap { since, until }))
 }
 
@@ -210,8 +211,10 @@ impl From<KeyObject> for KeyObjectV1 {
                 revision: revision.get(),
             },
             KeyObject::Delay(key, delay) => {
-                let (namespace, name) = (key.namespace.into(), key.name.into());
-                let (until_ms, lease) = (delay.until.as_ms(), delay.lease.map(LeaseId::get));
+                let namespace = key.namespace.into();
+                let name = key.name.into();
+                let until_ms = delay.until.as_ms();
+                let lease = delay.lease.map(LeaseId::get);
                 match delay.token {
                     Some(token) => Self::DelayOfToken(namespace, name, until_ms, lease, token.get()),
                     None => Self::Delay {
@@ -290,7 +293,8 @@ impl TryFrom<KeyObjectV1> for KeyObject {
 
 impl VersionV1 {
     fn new(version: &KeyVersion, place: Place) -> Self {
-        let (key, stamp) = (version.key(), version.stamp());
+        let key = version.key();
+        let stamp = version.stamp();
         Self {
             namespace: text(&key.namespace),
             name: text(&key.name),
@@ -333,7 +337,8 @@ impl VersionV1 {
             None => KeyVersion::Deleted(Arc::new(Deletion { key, stamp })),
             Some(content) => {
                 let mut entry = KeyEntry::new(key, Value::new(content.value)?, stamp);
-                (entry.flags, entry.create_revision) = (content.flags, Revision::new(content.create_revision));
+                entry.flags = content.flags;
+                entry.create_revision = Revision::new(content.create_revision);
                 entry.holder = content.holder.as_ref().map(HolderV1::parse).transpose()?;
                 entry.lock_index = content.lock_index;
                 KeyVersion::Put(Arc::new(entry))

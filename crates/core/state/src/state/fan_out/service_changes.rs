@@ -70,7 +70,8 @@ impl<'a> ServiceChanges<'a> {
     }
 
     pub(super) fn fan_out(&self) -> usize {
-        let (service, key) = (self.service, self.service.key());
+        let service = self.service;
+        let key = self.service.key();
         // The numbers of serving instances do not include the effects of overrides.
         let has_overrides = !self.state.overrides.of_service(key).is_empty();
         let may_fail_over = self.changes_any && service.reserves() > 0 && !self.leaves_enough_serving(has_overrides);

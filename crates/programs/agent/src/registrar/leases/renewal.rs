@@ -55,7 +55,8 @@ impl Leases {
 
     /// Returns whether the leases are renewed.
     pub(crate) async fn renew(&self) -> Result<bool, Error> {
-        let (now, ids) = (Instant::now(), self.ids());
+        let now = Instant::now();
+        let ids = self.ids();
         if ids.is_empty() || !self.has_address() {
             return Ok(false);
         }
@@ -79,7 +80,8 @@ impl Leases {
     pub(crate) async fn revive(&self, ids: Vec<LeaseId>) -> Result<bool, Error> {
         let sent_at = Instant::now();
         let response = self.client.renew(ids).await?;
-        let (current, mut renewals) = ((response.header.cluster_id, response.header.epoch), self.renewals());
+        let current = (response.header.cluster_id, response.header.epoch);
+        let mut renewals = self.renewals();
         renewals.live_until = Some(sent_at + Duration::from(self.options.ttl));
         let is_restored = renewals
             .history

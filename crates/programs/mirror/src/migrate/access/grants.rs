@@ -143,7 +143,8 @@ impl<'a> Grants<'a> {
 
     /// The rights that the translated rules have beyond these. `is_local` is whether they differ between datacenters.
     pub(super) fn implied(&self, key_list_policy: bool, is_local: bool) -> Vec<String> {
-        let (keys, sessions) = (self.most("key"), self.least("session"));
+        let keys = self.most("key");
+        let sessions = self.least("session");
         let reads_services = self.most("service") > Right::Nothing;
         let cannot_list = key_list_policy
             && self
@@ -202,7 +203,8 @@ impl<'a> Grants<'a> {
     pub(super) fn lost(&self) -> Vec<String> {
         let has = |resource: &'static str| self.most(resource) > Right::Nothing;
         let is_limited = !self.is_management();
-        let (nodes, all_nodes) = (self.most("node"), self.least("node"));
+        let nodes = self.most("node");
+        let all_nodes = self.least("node");
         applicable(&[
             (
                 nodes == Right::Write && all_nodes < nodes,
@@ -245,7 +247,8 @@ impl<'a> Grants<'a> {
 
     /// The rules that allow more than their enclosing prefix. Fails if one allows less.
     fn widening(&self, resource: &'static str) -> Result<Vec<(&Scope, Grant<'a>)>, String> {
-        let (mut found, mut prefixes) = (Vec::new(), Vec::<(&Scope, Grant<'a>)>::new());
+        let mut found = Vec::new();
+        let mut prefixes = Vec::<(&Scope, Grant<'a>)>::new();
         // No key or service has the empty name.
         for (scope, grant) in self
             .of(resource)

@@ -42,7 +42,8 @@ pub(super) fn parse(text: &str, is_legacy: bool) -> Result<Rules, String> {
     let has_bytes = ["\\x", "\\2", "\\3"].iter().any(|escape| text.contains(escape));
     let mut rules = Rules::new();
     for (word, node) in entries(root)? {
-        let (word, line) = (word.to_ascii_lowercase(), node.line);
+        let word = word.to_ascii_lowercase();
+        let line = node.line;
         let prefixed = word.strip_suffix("_prefix");
         if is_legacy && (prefixed.is_some() || word == "acl") {
             continue;
@@ -74,7 +75,8 @@ pub(super) fn parse(text: &str, is_legacy: bool) -> Result<Rules, String> {
 }
 
 fn parse_block(block: Node, scope: &Scope, rules: &mut Rules) -> Result<(), String> {
-    let (line, mut policy) = (block.line, None);
+    let line = block.line;
+    let mut policy = None;
     for (field, value) in entries(block)? {
         match field.to_ascii_lowercase().as_str() {
             "policy" => policy = level(&value)?,
@@ -128,7 +130,8 @@ impl Scope {
 
     /// Whether a name can match both, in any letter case, as the names of queries do.
     pub(super) fn overlaps(&self, other: &Self) -> bool {
-        let (own, theirs) = (self.name.to_lowercase(), other.name.to_lowercase());
+        let own = self.name.to_lowercase();
+        let theirs = other.name.to_lowercase();
         own == theirs || !self.is_exact && theirs.starts_with(&own) || !other.is_exact && own.starts_with(&theirs)
     }
 

@@ -84,7 +84,8 @@ impl Capacity {
         let mut fits = true;
         for limit in &self.0 {
             for (index, unit) in UNITS.into_iter().enumerate() {
-                let (used, needed) = (limit.used[index], limit.needed[index]);
+                let used = limit.used[index];
+                let needed = limit.needed[index];
                 let Some(max) = limit.max[index].filter(|max| needed > used.max(*max)) else {
                     continue;
                 };

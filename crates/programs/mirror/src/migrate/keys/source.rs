@@ -75,7 +75,8 @@ impl SourceKey {
 impl Migration {
     /// Returns the index of Consul's store and the valid names in order, and reports the others.
     pub(super) async fn key_names(&self) -> Result<(Option<u64>, Vec<KeyName>), Error> {
-        let (mut names, mut count) = (Vec::new(), 0_usize);
+        let mut names = Vec::new();
+        let mut count = 0_usize;
         let visit = |json: &[u8]| {
             let Ok(name) = serde_json::from_slice::<String>(json) else {
                 return false;
@@ -179,7 +180,8 @@ impl Migration {
             "these keys end with their sessions, and are not copied: stop all their users, and start them with Quorate"
         };
         let holder = sessions[0]["Node"].as_str().map(|node| format!("held on {node}"));
-        let (name, holder) = (key.name.as_str(), holder.unwrap_or_default());
+        let name = key.name.as_str();
+        let holder = holder.unwrap_or_default();
         self.note(Verdict::Step, Subject::Locks, advice, name, &holder);
         Ok(outlasts)
     }

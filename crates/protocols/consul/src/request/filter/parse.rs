@@ -56,7 +56,8 @@ pub(super) fn expression(text: &str, shape: &Json) -> Result<Expression, String>
 }
 
 fn tokens(expression: &str) -> Result<Vec<Token>, String> {
-    let (mut tokens, mut rest) = (Vec::new(), expression.trim_start());
+    let mut tokens = Vec::new();
+    let mut rest = expression.trim_start();
     while let Some(first) = rest.chars().next() {
         let symbol = ["==", "!=", "(", ")", "[", "]"]
             .into_iter()
@@ -224,7 +225,8 @@ fn path(first: Token, keys: Vec<String>) -> Result<Vec<String>, String> {
 
 /// A value with the type of the selected ones, and [`Comparison::default`].
 fn sample<'a>(shape: &'a Json, path: &[String]) -> Option<(&'a Json, Json)> {
-    let (mut value, mut is_in_map) = (shape, false);
+    let mut value = shape;
+    let mut is_in_map = false;
     for name in path {
         let object = value.get(0).unwrap_or(value);
         is_in_map |= object.get("").is_some();

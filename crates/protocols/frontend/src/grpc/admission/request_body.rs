@@ -124,7 +124,8 @@ impl Framing {
         while let Some((first, rest)) = piece.split_first() {
             if self.missing > 0 {
                 let len = self.missing.min(piece.len());
-                (self.missing, piece) = (self.missing - len, &piece[len..]);
+                self.missing -= len;
+                piece = &piece[len..];
                 if self.missing == 0 {
                     longest.ended = longest.ended.max(self.len);
                 }

@@ -91,7 +91,8 @@ pub(in crate::grpc) fn unary_response(
     success.insert(Status::GRPC_STATUS, HeaderValue::from_static("0"));
     let frames = [Frame::data(Bytes::from(message)), Frame::trailers(success)];
     let frames = StreamBody::new(futures::stream::iter(frames.map(Ok::<_, Infallible>)));
-    let (kind, unread) = (ResponseKind::Unary(len_max), Arc::clone(call.unread_responses()));
+    let kind = ResponseKind::Unary(len_max);
+    let unread = Arc::clone(call.unread_responses());
     let body = ResponseBody::new(frames, shared, kind, call.caller(), unread);
     let mut response = Response::new(axum::body::Body::new(body));
     response.headers_mut().insert(CONTENT_TYPE, GRPC_CONTENT_TYPE);

@@ -69,10 +69,8 @@ pub(super) fn events(message: &pb::ListEventsRequest, now_ms: u64) -> Result<(Ev
 }
 
 pub(super) fn resolve_at(message: &pb::ResolveAtRequest, now_ms: u64) -> Result<ResolveAt, InvalidField> {
-    let (service, at_ms) = (
-        service(&message.namespace, &message.service)?,
-        time("time", &message.time, now_ms)?,
-    );
+    let service = service(&message.namespace, &message.service)?;
+    let at_ms = time("time", &message.time, now_ms)?;
     let requested = match (at_ms, message.revision) {
         (None, 0) => return Err(InvalidField::missing("time", "a time or a revision")),
         (Some(at_ms), 0) => Moment::TimeMs(at_ms),

@@ -52,13 +52,16 @@ async fn follow(
     end: Instant,
     stopping: &CancellationToken,
 ) -> Result<WithHeader<EventPage>, Status> {
-    let (registry, fill_end) = (call.registry(), Instant::now() + FILL_TIME);
+    let registry = call.registry();
+    let fill_end = Instant::now() + FILL_TIME;
     let mut empty = None;
     loop {
         let started = Instant::now();
         let listed = list(call, &query).await?;
-        let (page, left) = (&listed.value, end.duration_since(Instant::now()));
-        let (last, may_fill) = (page.last, registry.timeline().may_fill(&page.gaps));
+        let page = &listed.value;
+        let left = end.duration_since(Instant::now());
+        let last = page.last;
+        let may_fill = registry.timeline().may_fill(&page.gaps);
         if may_fill && let Some(empty) = empty.take() {
             // The next request has its whole time to wait for the missing events.
             return Ok(empty);
@@ -69,7 +72,8 @@ async fn follow(
             return Ok(listed);
         }
         if is_empty {
-            (query.range, query.page.after) = (EventRange::After(last), None);
+            query.range = EventRange::After(last);
+            query.page.after = None;
         }
         // A waiting request retains no events.
         empty = is_empty.then_some(listed);
@@ -93,7 +97,8 @@ pub(super) async fn resolve_at(call: &Call, message: pb::ResolveAtRequest) -> Re
     let timeline = registry.timeline();
     let past = timeline.resolve_at(&request.service, request.moment, &request.page, call.time_left());
     let WithHeader { header, value } = past.await.map_err(status)?;
-    let (revision, instances) = (value.revision.get(), value.instances.into_iter());
+    let revision = value.revision.get();
+    let instances = value.instances.into_iter();
     Ok(pb::ResolveAtResponse {
         header: Some(response::header(header)),
         instances: instances.map(|(id, it)| target_to_wire(id.into(), it)).collect(),
@@ -167,7 +172,8 @@ fn event_to_wire(ListedEvent { record, event, count }: ListedEvent) -> pb::Servi
         Subject::Key(key) => ("", key.name.as_str()),
         Subject::Namespace(_) | Subject::Cluster => ("", ""),
     };
-    let (id, team) = (text(event.id.as_ref()), record.team);
+    let id = text(event.id.as_ref());
+    let team = record.team;
     let addresses = event.all_addresses().map(|it| it.to_string()).collect();
     pb::ServiceEvent {
         at_ms: record.at_ms,

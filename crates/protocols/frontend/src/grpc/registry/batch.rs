@@ -30,7 +30,8 @@ pub(super) struct ParsedItems {
 impl ParsedItems {
     /// `now_ms` is the time of registrations, on the wall clock.
     pub(super) fn new(items: Vec<Result<request::Write, InvalidField>>, now_ms: u64) -> Self {
-        let (mut mutations, mut refused) = (Vec::with_capacity(items.len()), BTreeMap::new());
+        let mut mutations = Vec::with_capacity(items.len());
+        let mut refused = BTreeMap::new();
         for (position, item) in (0..).zip(items) {
             match item.map_err(Status::from).and_then(without_own_lease) {
                 Ok(item) => mutations.push((position, mutation(item, now_ms))),

@@ -79,12 +79,14 @@ impl ResolveService {
 
 impl Resolver {
     async fn resolve(&self, call: &Call, request: Resolve, len_max: usize) -> Result<SplitResponse, Status> {
-        let (registry, time_left) = (call.registry(), call.time_left());
+        let registry = call.registry();
+        let time_left = call.time_left();
         if request.filter != Filter::default() || request.page != ResolvePage::default() {
             let page = Box::pin(self.service.resolve_page(registry, request, len_max, time_left));
             return Ok(page.await?.into());
         }
-        let (service, consistency) = (&request.service, request.consistency);
+        let service = &request.service;
+        let consistency = request.consistency;
         let available = registry.reads().find_available(service, consistency, time_left).await;
         let WithHeader { header, value } = available.map_err(status)?;
         let state = match value {

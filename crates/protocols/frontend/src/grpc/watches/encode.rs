@@ -90,7 +90,8 @@ pub(super) fn batch(session: &WatchSession, id: SubscriptionId, batch: &Batch) -
 /// The parts of a batch that all subscriptions share.
 fn batch_parts(session: &WatchSession, batch: &Batch) -> Vec<MessageChunks> {
     let mut parts: Vec<Vec<Bytes>> = Vec::new();
-    let (mut part, mut len) = (Vec::new(), 0);
+    let mut part = Vec::new();
+    let mut len = 0;
     for item in &batch.items {
         let bytes = session.encoded(item, Format::Grpc, event_entry).clone();
         if len + bytes.len() > PART_LEN_MAX && !part.is_empty() {

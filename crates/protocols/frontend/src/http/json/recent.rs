@@ -55,7 +55,8 @@ impl RecentJson {
         response: &Bytes,
     ) -> Result<JsonParts, DecodeError> {
         let Some((key, (header, message))) = key.zip(split_header(response)) else {
-            let (own, shared) = (to_json(descriptor, response)?, Bytes::new());
+            let own = to_json(descriptor, response)?;
+            let shared = Bytes::new();
             return Ok(JsonParts { own, shared });
         };
         let json = if let Some(json) = self.0.get(&key, |known| known == message) {

@@ -60,7 +60,8 @@ fn serialize_field<M: serde::ser::SerializeMap>(
     if field.supports_presence() && !message.has_field(field) {
         return object.serialize_entry(name, &None::<()>);
     }
-    let (kind, value) = (field.kind(), message.get_field(field));
+    let kind = field.kind();
+    let value = message.get_field(field);
     match &*value {
         Value::Bytes(bytes) if super::is_base64(field) => object.serialize_entry(name, &BASE64_STANDARD.encode(bytes)),
         Value::List(values) => object.serialize_entry(name, &Entries { kind: &kind, values }),

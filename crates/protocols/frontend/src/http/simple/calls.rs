@@ -214,7 +214,8 @@ async fn call(
     if among.service.is_empty() {
         return Err(InvalidField::missing("name", "the name of the service").into());
     }
-    let (service, has_address) = (among.service.clone(), !among.address.is_empty());
+    let service = among.service.clone();
+    let has_address = !among.address.is_empty();
     let pick = PickRequest {
         among: Some(among),
         policy: PickPolicy::Weighted.into(),

@@ -45,7 +45,8 @@ pub(super) async fn query(mut request: SimpleRequest) -> Result<Answer, Failure>
     for (index, condition) in conditions.into_iter().enumerate() {
         queries.push(condition_query(condition).map_err(|error| error.within(&format!("conditions[{index}]")))?);
     }
-    let (mut found, mut known) = (InstanceList::new(&request.http.rpc).await?, HashSet::new());
+    let mut found = InstanceList::new(&request.http.rpc).await?;
+    let mut known = HashSet::new();
     for query in queries {
         let if_new = |instance: &Instance| {
             let is_new = known.insert((instance.service.clone(), instance.id.clone()));
@@ -68,7 +69,8 @@ pub(super) fn condition_query(condition: Json) -> Result<ResolveRequest, Invalid
         version: take(&mut fields, "version"),
         ..ResolveRequest::default()
     };
-    let (host, port) = (take(&mut fields, "address"), take(&mut fields, "port"));
+    let host = take(&mut fields, "address");
+    let port = take(&mut fields, "port");
     if let Some((name, _)) = fields.iter().next() {
         return Err(invalid(name, "it is not one of name, version, address, port"));
     }
