@@ -3,8 +3,8 @@
 //! `.ci/long faults` runs a small storm of faults. The full storm, and the test with a thousand watchers, take longer:
 //!
 //! ```console
-//! $ cargo build --release && export QUORATE_TEST_BINARY="$PWD/target/release/quorate" QUORATE_TEST_EVIDENCE=1
-//! $ cargo test -p quorate-tests --test it -- --ignored watches:: --nocapture --test-threads=1
+//! $ cargo build --release --package quorate-cli && export QUORATE_TEST_BINARY="$PWD/target/release/quorate" QUORATE_TEST_EVIDENCE=1
+//! $ cargo test --workspace --features long --test it -- --ignored watches:: --nocapture --test-threads=1
 //! ```
 //!
 //! `QUORATE_WATCHES_SECONDS` is the duration of the full storm (default 90).

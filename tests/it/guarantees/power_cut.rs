@@ -33,7 +33,7 @@ const CONFIGURATION: &str = "snapshot_every_entries = 100\nlog_keep_entries = 10
                              min_free_disk_bytes = 1048576\ndisk_ballast_bytes = 0\n";
 
 /// The command that repeats the measurement.
-const COMMAND: &str = "cargo build --release && QUORATE_TEST_BINARY=target/release/quorate QUORATE_TEST_EVIDENCE=1 \
+const COMMAND: &str = "cargo build --release --package quorate-cli && QUORATE_TEST_BINARY=target/release/quorate QUORATE_TEST_EVIDENCE=1 \
                        QUORATE_TEST_POWER_CUTS=100 cargo test -p quorate-tests --test it -- power_cut:: --nocapture";
 
 /// The results of all cuts.

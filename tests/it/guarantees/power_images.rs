@@ -55,7 +55,7 @@ const CONFIGURATION: &str = "snapshot_every_entries = 100\nlog_keep_entries = 10
                              heartbeat_ms = 50\nelection_timeout_min_ms = 250\nelection_timeout_max_ms = 500\n";
 
 /// The command that repeats the measurement.
-const COMMAND: &str = "cargo build --release && QUORATE_TEST_BINARY=target/release/quorate QUORATE_TEST_EVIDENCE=1 \
+const COMMAND: &str = "cargo build --release --package quorate-cli && QUORATE_TEST_BINARY=target/release/quorate QUORATE_TEST_EVIDENCE=1 \
                        QUORATE_TEST_POWER_IMAGES=300 TMPDIR=/dev/shm \
                        cargo test -p quorate-tests --test it -- power_images::no_acknowledged --nocapture";
 

@@ -56,7 +56,7 @@ async fn watchers_miss_nothing_while_members_are_killed_hang_and_install_snapsho
 #[tokio::test]
 #[ignore = "a minute and a half of five members; watches.rs has the command"]
 async fn watchers_miss_nothing_in_the_full_storm() {
-    let command = "cargo test -p quorate-tests --test it -- --ignored watches::storm --nocapture";
+    let command = "cargo test --workspace --features long --test it -- --ignored watches::storm --nocapture";
     let cluster = Cluster::start_with(5, SMALL_HISTORY).await;
     let seed = seed();
     let evidence = RunResults::begin("watches", command, seed);

@@ -1,9 +1,9 @@
 //! Injects faults of all kinds for hours, and measures how soon writes resume. It has a command of its own:
 //!
 //! ```console
-//! $ cargo build --release
+//! $ cargo build --release --package quorate-cli
 //! $ QUORATE_FAULTS=300 QUORATE_TEST_BINARY="$PWD/target/release/quorate" \
-//!     cargo test -p quorate-tests --test it -- --ignored faults::long_run --nocapture
+//!     cargo test --workspace --features long --test it -- --ignored faults::long_run --nocapture
 //! ```
 //!
 //! The faults are injected in episodes, each with its own cluster, until there were `QUORATE_FAULTS` of them (default

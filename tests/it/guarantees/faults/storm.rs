@@ -62,7 +62,7 @@ async fn no_write_is_lost_in_a_storm_of_packet_loss() {
 async fn run_storm(setup: NetworkSetup, test: &str, is_wanted: impl Fn(FaultKind) -> bool) {
     let seed = seed();
     report_figure(format_args!(
-        "to repeat this storm: PROPTEST_RNG_SEED={seed} cargo test --workspace --test it -- --include-ignored {test}"
+        "to repeat this storm: PROPTEST_RNG_SEED={seed} cargo test --workspace --features long --test it -- --include-ignored {test}"
     ));
     let mut minimum = coverage::required_faults(setup);
     minimum.retain(|kind, _| is_wanted(*kind));

@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 use super::{failovers::Failover, journal::Journal, root};
 
 /// The command that repeats the run.
-const COMMAND: &str = "cargo build --release && QUORATE_FAULTS=300 \
-QUORATE_TEST_BINARY=\"$PWD/target/release/quorate\" cargo test -p quorate-tests --test it -- --ignored \
+const COMMAND: &str = "cargo build --release --package quorate-cli && QUORATE_FAULTS=300 \
+QUORATE_TEST_BINARY=\"$PWD/target/release/quorate\" cargo test --workspace --features long --test it -- --ignored \
 faults::long_run --nocapture";
 
 /// Writes both summaries.
