@@ -86,8 +86,8 @@ async fn open(
         session: open.session,
         address: call.address().map_or_default(|address| address.to_string()),
     };
-    let requests = call.registry().watches();
-    let opened = requests.watch_keys((watcher, open.progress_interval.as_duration()), scope, from);
+    let watch_requests = call.registry().watches();
+    let opened = watch_requests.watch_keys((watcher, open.progress_interval.as_duration()), scope, from);
     let opened = stopping.run_until_cancelled(opened).await.ok_or_else(member_stopping)?;
     let (header, watch) = opened.map_err(status)?;
     let header = Some(response::header(header));
