@@ -30,6 +30,10 @@ const IGNORED_DIRECTORIES: &[&str] = &["tests", "benches", "examples", "target",
 /// Sources of the examples.
 const EXAMPLES: &str = "crates/client/examples";
 
+/// Resets the signals that the tests have inherited as ignored, as from `nohup`, and makes the kernel kill a process when
+/// its parent dies, so that an aborted run leaves no processes behind.
+const PREFIX: &[&str] = &["env", "--default-signal", "setpriv", "--pdeathsig", "KILL", "--"];
+
 /// A command that runs `quorate` without any `QUORATE_` variables. The process is killed when its parent dies.
 pub(crate) fn quorate() -> Command {
     quorate_in(&[], None)
@@ -37,11 +41,7 @@ pub(crate) fn quorate() -> Command {
 
 /// Like [`quorate`], started through the command `wrapper`. `binary` replaces the binary under test.
 pub(crate) fn quorate_in(wrapper: &[String], binary: Option<&Path>) -> Command {
-    let prefix: &[&str] = if can_kill_with_parent() {
-        &["setpriv", "--pdeathsig", "KILL", "--"]
-    } else {
-        &[]
-    };
+    let prefix = if supports_prefix() { PREFIX } else { &[] };
     let arguments = prefix.iter().map(OsStr::new).chain(wrapper.iter().map(OsStr::new));
     let mut arguments = arguments.chain([binary.unwrap_or_else(|| binary_under_test()).as_os_str()]);
     let mut command = Command::new(arguments.next().expect("the command contains at least the binary"));
@@ -80,13 +80,13 @@ pub fn binary_under_test() -> &'static Path {
     path.as_ref().expect("the binary under test can be built")
 }
 
-/// Whether `setpriv` can make the kernel kill a process when its parent dies, so that an aborted run leaves no
-/// processes behind. Otherwise they are killed only on a regular exit.
-fn can_kill_with_parent() -> bool {
+/// Without the programs of [`PREFIX`], processes are killed only on a regular exit.
+fn supports_prefix() -> bool {
     static SUPPORTED: OnceLock<bool> = OnceLock::new();
     *SUPPORTED.get_or_init(|| {
-        let tried = Command::new("setpriv")
-            .args(["--pdeathsig", "KILL", "--", "true"])
+        let tried = Command::new(PREFIX[0])
+            .args(&PREFIX[1..])
+            .arg("true")
             .stdin(Stdio::null())
             .output();
         tried.is_ok_and(|output| output.status.success())

@@ -111,7 +111,8 @@ async fn monitoring_page_has_every_metric_of_a_running_member() {
     member.set_environment(environment);
     member.start();
     member.wait_ready().await;
-    // Some metrics exist only for raised guards, for namespaces with services, and for origins.
+    // Some metrics exist only for raised guards, for namespaces with services, for quotas, and for origins.
+    cluster.run_ok(&["quota", "set", "default/*", "--instances=10"]).await;
     write_copy(&cluster).await;
     cluster.run(&["guard", "raise", "--cluster"]).await.exited_with(0);
     let register = ["register", "web", "--id=a", "--address=10.0.0.1", "--port=80"];

@@ -268,7 +268,7 @@ fn describe_silent(silent: &[SilentMember]) -> String {
         format!("{} for {seconds} s", member.label)
     });
     let members = members.collect::<Vec<_>>().join(", ");
-    format!("silent members: {members}; stale reads still work")
+    format!("silent members: {members}; stale reads still work, except with tokens at a member that has restarted")
 }
 
 impl From<DeadlinePassed> for Error {

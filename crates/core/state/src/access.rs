@@ -57,7 +57,7 @@ pub struct Authorization {
     pub sender: Option<Sender>,
     /// The address of the caller, if the cluster uses feature level 4. It affects no outcome.
     pub address: Option<IpAddr>,
-    /// The largest fan-out with which the command is applied, if the cluster uses feature level 4.
+    /// The largest fan-out with which the command is applied. Only version 0.4.0 sets it.
     pub fan_out_max: Option<FanOut>,
 }
 

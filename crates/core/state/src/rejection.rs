@@ -150,7 +150,7 @@ pub enum Rejection {
     /// Another prepared query has the name.
     #[error("another prepared query has this name: update that one, or choose another name")]
     QueryNameTaken,
-    /// Earlier entries have made the command costlier than its member has allowed for. Its member admits it again.
+    /// Earlier entries have made the command costlier than its member of version 0.4.0 has allowed for.
     #[error("the request affects more instances than when it was admitted, nothing was done: retry")]
     FanOutExceeded {
         /// The fan-out that the command would have had.

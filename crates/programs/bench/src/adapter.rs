@@ -13,7 +13,7 @@ pub use crate::{
         load_target::{
             Caller, INSTANCES_PER_SERVICE, LoadTarget, QuorateInstances, call_unary, check_count, connections, run_name,
         },
-        quorate::{QuorateCluster, QuorateLoadTarget, resolve_exchange},
+        quorate::{QuorateCluster, QuorateLoadTarget},
         registry_caller::{Freshness, Registry, RegistryCaller},
         renewal_target::RenewalTarget,
         uri::uri,

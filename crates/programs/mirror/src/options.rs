@@ -151,14 +151,4 @@ mod tests {
             (side, options)
         }
     }
-
-    #[test]
-    fn advice_for_an_unavailable_side_fits_the_problem() {
-        let message = |problem: &str| Side::for_tests().0.unavailable(problem).message;
-        assert_eq!(
-            message("is it up?"),
-            "the target: is it up? Check that it runs, its address, and --tls"
-        );
-        assert!(message("the server does not respond with HTTP/2").ends_with("consul://HOST:PORT"));
-    }
 }

@@ -84,12 +84,6 @@ pub fn to_spec(
     }
 }
 
-/// The attributes in a spec, as they are stored.
-pub fn attributes_of(spec: &InstanceSpec) -> Option<Attributes> {
-    let (_, text) = spec.metadata().iter().find(|(key, _)| key.as_str() == KEY)?;
-    serde_json::from_str(text.as_str()).ok()
-}
-
 fn sorted_set(list: &[String], count_max: usize, len_max: usize) -> Vec<&str> {
     let set: BTreeSet<&str> = list.iter().map(String::as_str).collect();
     let valid = (set.into_iter()).filter(|tag| tag.len() <= len_max && tag.parse::<Tag>().is_ok());
@@ -110,6 +104,12 @@ mod tests {
     use quorate_model::{Endpoint, InstancePatch};
 
     use super::*;
+
+    /// The attributes in a spec, as they are stored.
+    fn attributes_of(spec: &InstanceSpec) -> Option<Attributes> {
+        let (_, text) = spec.metadata().iter().find(|(key, _)| key.as_str() == KEY)?;
+        serde_json::from_str(text.as_str()).ok()
+    }
 
     fn list(count: usize, len: usize) -> Vec<String> {
         (0..count).rev().map(|number| format!("{number:0len$}")).collect()

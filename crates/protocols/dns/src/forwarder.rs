@@ -24,8 +24,8 @@ const TIMEOUT: Duration = Duration::from_millis(800);
 /// The queries in progress. A slow link may be the reason why this member is behind, and the log needs that link too.
 const FORWARDED_MAX: usize = 256;
 
-/// For this time after its start, a member without a voter to ask holds queries: it does not know yet whether it is
-/// behind. The resolver of glibc waits 5 s for a response.
+/// For this time after its start, a member holds the queries that no voter answers: its own state may be days old.
+/// With a last attempt, that stays below the 5 s for which the resolver of glibc waits.
 const START_TIME: Duration = Duration::from_secs(4);
 
 /// The interval at which the voters are listed, which takes a lock that the tasks of raft use.
@@ -59,9 +59,20 @@ impl Forwarder {
 
     /// The response of a voter; none if this member has to answer from its own state.
     pub(crate) async fn ask(&self, call: &Call, request: &Request<'_>, client: SocketAddr) -> Option<Vec<u8>> {
-        let registry = call.registry();
         let _wait = remote_waits::begin();
-        let voter = self.wait_for_voter(call).await?;
+        while !call.registry().is_ready() {
+            let response = self.ask_once(call.registry(), request, client).await;
+            if response.is_some() || self.started_at.elapsed() >= START_TIME {
+                return response;
+            }
+            sleep(LIST_INTERVAL).await;
+            call.next_step();
+        }
+        None
+    }
+
+    async fn ask_once(&self, registry: &CallerRegistry, request: &Request<'_>, client: SocketAddr) -> Option<Vec<u8>> {
+        let voter = self.voters.lock().first(registry)?;
         let _permit = self.permits.try_acquire().ok()?;
         let query = DnsQuery {
             message: Bytes::copy_from_slice(request.bytes),
@@ -79,18 +90,6 @@ impl Forwarder {
             self.voters.lock().pass_over(voter);
         }
         response.ok()
-    }
-
-    async fn wait_for_voter(&self, call: &Call) -> Option<MemberId> {
-        while !call.registry().is_ready() {
-            let voter = self.voters.lock().first(call.registry());
-            if voter.is_some() || self.started_at.elapsed() >= START_TIME {
-                return voter;
-            }
-            sleep(LIST_INTERVAL).await;
-            call.next_step();
-        }
-        None
     }
 }
 

@@ -10,7 +10,8 @@ use tonic::Status;
 use crate::Reason;
 
 /// Follows the message for a client of the native API. The front ends of other protocols have advice of their own.
-const TOKEN_ADVICE: &str = "send a token as `authorization: Bearer …`, or set QUORATE_TOKEN_FILE";
+const TOKEN_ADVICE: &str =
+    "send a token as `authorization: Bearer …`, or set QUORATE_TOKEN_FILE or QUORATE_CREDENTIALS";
 
 /// The reason why a request failed, and a message that contains what is wrong and what to do.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

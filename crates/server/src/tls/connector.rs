@@ -47,7 +47,7 @@ impl PeerConnector {
     fn explain(&self, error: &io::Error) -> String {
         match &self.secret_file {
             Some(file) if is_unknown_authority(error) => format!(
-                "the other node does not have the secret in {}: copy the same file to all members",
+                "the other node does not have the secret in {}: copy the same file to all members, and name their peer ports",
                 file.display()
             ),
             Some(_) | None => explain(error),

@@ -240,25 +240,6 @@ async fn entry_is_authorized_again_after_a_change_of_permissions() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn entry_is_admitted_again_with_the_fan_out_that_the_state_machine_has_counted() {
-    let (script, _) = ScriptedConsensus::new(Some(1));
-    script.bootstrap(1);
-    let exceeded = Applied {
-        outcome: Outcome::Rejected(Rejection::FanOutExceeded {
-            actual: quorate_state::FanOut(8_000),
-        }),
-        ..entry_applied(2, 0)
-    };
-    script.set_proposal_results([Ok(exceeded), Ok(entry_applied(3, 2))]);
-    let items = placed(vec![deregister(0), deregister(1)]);
-    let packed = Packer::new(None, LOG_ENTRY_LEN_MAX).unwrap().pack(items);
-    let BatchRun { outcomes, .. } = run(&script, packed, None).await;
-    assert!(outcomes.len() == 2 && outcomes.values().all(Result::is_ok));
-    let limit = |bytes: &bytes::Bytes| Command::decode_authorized(bytes).unwrap().1.fan_out_max.unwrap().0;
-    assert_eq!(script.proposed().iter().map(limit).collect::<Vec<_>>(), [2_048, 22_048]);
-}
-
-#[tokio::test(start_paused = true)]
 async fn all_entries_are_applied_and_the_last_revision_is_returned() {
     let (script, _) = ScriptedConsensus::new(Some(1));
     let packed = two_waves();

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_model::{Consistency, Permission, ResolvedInstance, Revision, ServiceKey};
+use quorate_model::{Consistency, Permission, Revision, ServiceKey};
 use quorate_state::{EffectiveStates, Service};
 
 use crate::CatalogReads;
@@ -67,14 +67,6 @@ impl ReadableCatalog {
     pub fn all_services(&self) -> impl Iterator<Item = &ServiceKey> {
         let keys = self.state.all_services().map(|service| service.key());
         keys.filter(|key| self.readable().contains(key))
-    }
-
-    /// The instances of a service that were written after a revision, without the effects of overrides and guards.
-    pub fn instances_changed_after(&self, key: &ServiceKey, after: Revision) -> Vec<ResolvedInstance> {
-        let service = self.state.service(key).filter(|_| self.readable().contains(key));
-        let instances = service.iter().flat_map(|service| service.instances());
-        let changed = instances.filter(|instance| instance.modify_revision() > after);
-        changed.cloned().map(ResolvedInstance::without_overrides).collect()
     }
 
     /// The number of instances of a service, regardless of permissions: not for responses.

@@ -36,7 +36,7 @@ pub(super) enum JoinDecision {
     Admit,
     /// It is this member already, and repeats a request after losing the response.
     AlreadyMember(MemberId),
-    /// It cannot join yet, for this reason.
+    /// The member at its address is still running, as this text says.
     Running(String),
     /// It cannot join with these parameters, for this reason.
     Refuse(String),

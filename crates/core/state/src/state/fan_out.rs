@@ -22,7 +22,7 @@ const CHANGED: usize = 6;
 /// The minimum of a service counts this many instances in the time in which one instance is examined.
 const COUNTED_PER_EXAMINED: usize = 5;
 
-/// The instances on nodes that are counted, so that counting stays cheap. So many take the whole share of a team.
+/// The instances on nodes that are counted, so that counting stays cheap.
 const ON_NODES_MAX: usize = 16_384;
 
 /// The sum over the instances of a command.

@@ -13,7 +13,7 @@ use crate::Error;
 mod load_target;
 mod watch_target;
 
-pub use load_target::{QuorateLoadTarget, resolve_exchange};
+pub use load_target::QuorateLoadTarget;
 pub(crate) use watch_target::QuorateWatchTarget;
 
 /// Instances in each service: half of the limit.

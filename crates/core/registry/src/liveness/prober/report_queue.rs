@@ -28,7 +28,7 @@ const BATCH_DELAY: Duration = Duration::from_millis(20);
 const ITEMS_MAX: usize = 256;
 const BYTES_MAX: usize = 16 << 10;
 
-/// The instances on the nodes of one entry, which take a share of heavy commands. No other node joins a larger node.
+/// The instances on the nodes of one entry, which delays all later entries. No other node joins a larger node.
 const ON_NODES_MAX: usize = 16_384;
 
 /// The length of an encoded report without its texts, at most.

@@ -14,7 +14,7 @@ use crate::{
     Error, LoadPlan,
     targets::{
         LoadTarget,
-        load_target::{INSTANCES_PER_SERVICE, QuorateInstances, call_unary, check_count, connections, run_name},
+        load_target::{INSTANCES_PER_SERVICE, QuorateInstances, call_unary, check_count, connections},
         registry_caller::{Freshness, Registry, RegistryCaller},
     },
 };
@@ -248,55 +248,6 @@ fn resolve_request(service: &str, mode: Mode) -> pb::ResolveRequest {
         consistency: Some(pb::Consistency { mode: Some(mode) }),
         ..pb::ResolveRequest::default()
     }
-}
-
-/// Request and response when a service with this number of instances is resolved, for servers that only simulate a
-/// registry. Names and numbers differ, sizes do not.
-pub fn resolve_exchange(instances: usize) -> (pb::ResolveRequest, pb::ResolveResponse) {
-    let service = run_name();
-    let instance = |number| {
-        let registered = registration(&service, number, 0);
-        pb::Instance {
-            namespace: "default".to_owned(),
-            service: registered.service,
-            id: registered.id,
-            version: registered.version,
-            endpoints: registered.endpoints,
-            weight: 100,
-            zone: registered.zone,
-            metadata: registered.metadata,
-            tags: registered.tags,
-            health: pb::Health::Passing.into(),
-            availability: pb::Availability::Enabled.into(),
-            generation: 1_000,
-            create_revision: 1_000,
-            modify_revision: 1_000,
-            registered_at_ms: 1_700_000_000_000,
-            ..pb::Instance::default()
-        }
-    };
-    let header = pb::ResponseHeader {
-        cluster_id: "0".repeat(32),
-        epoch: u64::MAX >> 1,
-        member_id: 1,
-        term: 1,
-        revision: 1_000,
-        leader_id: 1,
-        leader_address: "127.0.0.1:7300".to_owned(),
-        staleness_ms: Some(100),
-        guards_raised: 0,
-        members_index: 10,
-    };
-    let response = pb::ResolveResponse {
-        header: Some(header),
-        service_known: true,
-        instances: (0..instances as u64).map(instance).collect(),
-        ..pb::ResolveResponse::default()
-    };
-    (
-        resolve_request(&service, Mode::Stale(pb::consistency::Stale {})),
-        response,
-    )
 }
 
 /// A typical instance: an address, a version, a zone, a tag and two metadata entries.

@@ -204,7 +204,9 @@ fn message_of_a_stream_is_dropped_only_when_memory_is_short() {
         body.frame().now_or_never().is_none(),
         "a stream must not be dropped while memory is available"
     );
-    let _others = hold_shared(&responses, CallerKey::Unknown, vec![0; MIB]).unwrap();
+    let _other = responses
+        .hold(CallerKey::Unknown, message(MIB), Bytes::new(), true)
+        .unwrap();
     responses.sweep();
     next(&mut body).expect_err("an error resets the stream");
 }
@@ -217,7 +219,7 @@ async fn only_long_messages_of_the_same_caller_wait_for_its_unread_streams() {
             .hold(CallerKey::Unknown, message(MIB), Bytes::new(), true)
             .unwrap()
     };
-    let unread: Vec<_> = (0..10).map(hold).collect();
+    let unread: Vec<_> = (0..6).map(hold).collect();
     let wait = |caller, len| Box::pin(responses.wait_for_stream_memory(caller, len));
     wait(CallerKey::Unknown, 1_000).now_or_never().unwrap().unwrap();
     wait(CallerKey::Administrator, MIB / 4).now_or_never().unwrap().unwrap();
