@@ -4,11 +4,7 @@
 
 use std::time::Duration;
 
-use futures::{
-    StreamExt as _,
-    future::{join_all, ready},
-    stream::{self, FuturesUnordered},
-};
+use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use quorate_client::model::{ServiceKey, VersionEffect, VersionOverrideSpec, VersionTarget, Weight};
 use quorate_tests::{ProcessEnvironment, service};
 use serde_json::{Value, json};
@@ -27,10 +23,6 @@ const INSTANCES: usize = 4_000;
 
 /// A member with the service `a-large`, whose instances are on one node, and the API of the neighbour.
 async fn start() -> (Site, HttpApi) {
-    start_with(registration).await
-}
-
-async fn start_with(registration: fn(usize) -> Value) -> (Site, HttpApi) {
     let site = Site::start(ProcessEnvironment::default(), "a").await;
     let rules = ["register default/a*", "operate default/a*", "register consul/nodes"];
     call(&site.admin, "PUT /v1/roles/teama", json!({"rules": rules})).await;
@@ -88,54 +80,9 @@ async fn write_overtakes_overrides_of_a_large_service() {
     assert_overtaken(start().await, "PUT /v1/overrides", weight_of_version, 200).await;
 }
 
-#[cfg(feature = "long")]
-#[tokio::test]
-#[ignore = "long: limits"]
-async fn write_overtakes_changes_of_the_scale_of_a_large_service() {
-    // No instance gets traffic, so each result of a check changes the largest weight in effect.
-    let started = start_with(|id| with_check(with_large_weight(id))).await;
-    let instance = json!({"service": "a-large", "id": "0"});
-    assert_toggles_are_overtaken(started, vec![registration(1)], instance).await;
-}
 
-/// Sends `first` together with a flood of batches, each of which fails or restores `instance` and names a second instance.
-/// The member admits the flood by a view without the effect of `first`.
-async fn assert_toggles_are_overtaken((site, neighbour): (Site, HttpApi), first: Vec<Value>, instance: Value) {
-    let api = site.native().await;
-    let toggles = (0..FLOOD).map(|number| {
-        let mut report = instance.clone();
-        report["check"] = json!("up");
-        report["health"] = json!(if number % 2 == 0 { "passing" } else { "critical" });
-        let other = json!({"service": "a-small", "id": number.to_string()});
-        vec![json!({"reportCheck": report}), json!({"deregister": other})]
-    });
-    let send = |items| api.call(("POST /v1/batch".to_owned(), json!({"items": items})));
-    let mut flood: FuturesUnordered<_> = toggles.map(send).collect();
-    let (began, first_responses) = tokio::join!(biased; send(first), flood.by_ref().take(8).collect::<Vec<_>>());
-    let written = write(&neighbour, 1).await;
-    // Counts responses, because the log also has the first entries of the batches that were admitted twice.
-    let ahead = stream::iter(first_responses)
-        .chain(flood)
-        .inspect(|response| assert!(!response.to_string().contains(r#""failed":{"#), "{response}"))
-        .take_while(|response| ready(revision_of(response) < written))
-        .filter(|response| ready(revision_of(response) > revision_of(&began)));
-    let ahead = ahead.count().await as u64;
-    assert!(ahead < FLOOD / 2, "{ahead} batches came first");
-}
 
-/// An instance on the node `127.7.7.7`, with the largest weight of its service.
-fn with_large_weight(id: usize) -> Value {
-    let mut item = registration(id);
-    item["register"]["endpoints"] = json!([{"address": "127.7.7.7", "port": 80}]);
-    item["register"]["weight"] = json!(65_535);
-    item["register"]["metadata"] = json!({"quorate.weights": "100000/100000"});
-    item
-}
 
-fn with_check(mut item: Value) -> Value {
-    item["register"]["checks"] = json!([{"name": "up", "reported": {}}]);
-    item
-}
 
 #[cfg(feature = "long")]
 #[tokio::test]

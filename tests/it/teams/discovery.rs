@@ -87,7 +87,7 @@ async fn enable_dns(site: &Site) -> DnsClient {
     client
 }
 
-/// Overfills the queue for invented tags. The same address still resolves the real tags of the same service.
+/// Asks for more invented tags than the member can read. Another address still resolves the real tags of the same service.
 pub(super) async fn invented_tags(site: &Site) {
     let (client, api) = (enable_dns(site).await, site.native().await);
     let item = |id: usize| {
@@ -97,7 +97,7 @@ pub(super) async fn invented_tags(site: &Site) {
     for first in (0..5_000).step_by(250) {
         batch(&api, (first..first + 250).map(item).collect()).await;
     }
-    let (socket, failures) = (UdpSocket::bind((client.0.ip(), 0)).await.unwrap(), Cell::new(0_usize));
+    let (socket, failures) = (UdpSocket::bind("127.0.0.66:0").await.unwrap(), Cell::new(0_usize));
     let flood = async {
         let mut buffer = vec![0; 512];
         for tag in 0..usize::MAX {

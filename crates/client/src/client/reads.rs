@@ -150,6 +150,12 @@ impl Client {
         self.rpc.call(RequestKind::Read, StatusRequest {}, send).await
     }
 
+    /// Whether a member has accepted a connection that then failed, as with an invalid certificate.
+    #[doc(hidden)]
+    pub fn has_failed_handshake(&self) -> bool {
+        self.rpc.has_failed_handshake()
+    }
+
     /// Reads all pages of a list.
     pub(crate) async fn read_pages<Q, M, T, F, R>(
         &self,

@@ -92,14 +92,12 @@ impl Failure {
     pub(super) fn not_connected(address: &MemberAddress, error: &(dyn StdError + 'static)) -> Self {
         // The outer errors only contain "transport error".
         let cause = error_chain(error).last().unwrap_or(error);
-        let io_error = error_chain(error).find_map(<dyn StdError>::downcast_ref::<io::Error>);
-        match io_error.map(io::Error::kind) {
-            // A server responds, but not as expected. The cause contains what to do.
-            Some(io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof) => Self::Unreachable {
-                message: format!("cannot connect to {address}: {cause}"),
-            },
-            Some(_) | None => Self::unreachable(address, cause),
+        if !is_failed_handshake(error) {
+            return Self::unreachable(address, cause);
         }
+        // The cause contains what to do.
+        let message = format!("cannot connect to {address}: {cause}");
+        Self::Unreachable { message }
     }
 
     /// Creates the failure of an attempt without a connection to the member at `address`.
@@ -201,6 +199,12 @@ pub(crate) fn is_catalog_rejection(reason: Reason) -> bool {
         reason,
         Reason::NotFound | Reason::AlreadyExists | Reason::StaleGeneration
     )
+}
+
+/// Whether a connection has failed because the server responds, but not as expected.
+pub(super) fn is_failed_handshake(error: &(dyn StdError + 'static)) -> bool {
+    let io_error = error_chain(error).find_map(<dyn StdError>::downcast_ref::<io::Error>);
+    io_error.is_some_and(|it| matches!(it.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof))
 }
 
 /// Whether the status was created on this side because of an error of type `E`.

@@ -15,6 +15,7 @@ use tokio::{
 };
 use tonic::{Request, Response, Status, metadata::AsciiMetadataValue, transport::Endpoint};
 
+use super::failure::is_failed_handshake;
 use crate::{
     ClusterResponse, Connector, Header, connector,
     cooldown::Cooldown,
@@ -68,6 +69,8 @@ pub(crate) struct MemberChannel {
     padded_at: Mutex<Option<Instant>>,
     /// When the last request began.
     used_at: Mutex<Option<Instant>>,
+    /// Whether the last failed connection has failed because of what the server sent, such as its certificate.
+    has_failed_handshake: Mutex<bool>,
     /// Tells the streams to leave the member. Each open stream has one receiver.
     replaced: watch::Sender<()>,
 }
@@ -102,6 +105,7 @@ impl MemberChannel {
             stalled_at: Mutex::default(),
             padded_at: Mutex::default(),
             used_at: Mutex::default(),
+            has_failed_handshake: Mutex::default(),
             replaced: watch::Sender::default(),
         }
     }
@@ -279,12 +283,19 @@ impl MemberChannel {
         let connection = self.connection();
         match timeout(limit, connection.get_or_try_init(|| self.connect())).await {
             Ok(Ok(connection)) => Ok(connection.active_channel.clone()),
-            Ok(Err(error)) => Err(Failure::not_connected(&self.address, &*error)),
+            Ok(Err(error)) => {
+                *self.has_failed_handshake.lock() = is_failed_handshake(&*error);
+                Err(Failure::not_connected(&self.address, &*error))
+            }
             Err(_) => {
                 let problem = format_args!("no connection within {limit:.1?}");
                 Err(Failure::unreachable(&self.address, &problem))
             }
         }
+    }
+
+    pub(super) fn has_failed_handshake(&self) -> bool {
+        *self.has_failed_handshake.lock()
     }
 
     /// Returns the current connection, which may still be opening.

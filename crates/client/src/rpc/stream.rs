@@ -60,6 +60,11 @@ impl RpcClient {
             .all(|member| tried.contains(member.address()))
     }
 
+    pub(crate) fn has_failed_handshake(&self) -> bool {
+        let members = self.members.by_preference(false);
+        members.iter().any(|member| member.has_failed_handshake())
+    }
+
     /// Opens a stream to `member` within `max_wait`.
     pub(crate) async fn open_stream<M, F, R>(
         &self,

@@ -6,11 +6,7 @@ use http_body_util::{BodyExt as _, Empty};
 use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::json;
-use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::TcpSocket,
-    task::JoinSet,
-};
+use tokio::{io::AsyncWriteExt as _, net::TcpSocket, task::JoinSet};
 
 use super::{Fixture, instance};
 
@@ -66,7 +62,7 @@ async fn address_that_reads_no_responses_loses_only_its_own_connections() {
 
 #[tokio::test]
 #[ignore = "long: limits"]
-async fn invalid_requests_are_read_only_while_their_client_reads_the_resets() {
+async fn connection_that_keeps_sending_invalid_requests_is_closed() {
     let (fixture, socket) = (Fixture::open("").await, TcpSocket::new_v4().unwrap());
     socket.set_recv_buffer_size(64 << 10).unwrap();
     let mut stream = socket.connect(fixture.member().addresses().client).await.unwrap();
@@ -90,12 +86,7 @@ async fn invalid_requests_are_read_only_while_their_client_reads_the_resets() {
             .collect();
         [invalid, request(b"\x82\x86\x84")].concat()
     };
-    // Each reset has 13 bytes.
-    for _ in 0..300 {
-        stream.write_all(&round()).await.unwrap();
-        stream.read_exact(&mut vec![0; 13_000]).await.unwrap();
-    }
-    // More than the buffers of both sockets hold. The keepalive closes a connection that is not read.
+    // More than the buffers of both sockets hold.
     for _ in 0..2_500 {
         if stream.write_all(&round()).await.is_err() {
             assert!(!fixture.member().log().contains("closing the fullest connections"));

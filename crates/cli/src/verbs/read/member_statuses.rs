@@ -19,7 +19,7 @@ type Report = ClusterResponse<Status>;
 #[derive(Default)]
 struct StatusRequests {
     requested: Vec<MemberAddress>,
-    pending: JoinSet<(MemberAddress, Result<Report, Error>)>,
+    pending: JoinSet<(MemberAddress, Result<Report, NoStatus>)>,
 }
 
 /// Returns the status of the first endpoint that responds, and that of each member that responds. The requests are sent
@@ -46,7 +46,7 @@ pub(in crate::verbs) async fn all_statuses(context: &Context) -> Result<(Report,
                 let cause = format!("{address} belongs to cluster {}", report.header.cluster_id);
                 all.errors.push((address, NoStatus::wrong_address(cause)));
             }
-            Some(Ok((address, Err(error)))) => all.errors.push((address, cause(&error))),
+            Some(Ok((address, Err(cause)))) => all.errors.push((address, cause)),
             // Only a panic ends a task otherwise.
             Some(Err(_)) => {}
             None => break,
@@ -55,10 +55,11 @@ pub(in crate::verbs) async fn all_statuses(context: &Context) -> Result<(Report,
     Ok((first, all))
 }
 
-fn cause(error: &Error) -> NoStatus {
+fn cause(error: &Error, has_failed_handshake: bool) -> NoStatus {
     let summary = match error.reason() {
         Some(Reason::NotReady) => "starting",
         Some(Reason::TlsRequired) => "TLS error",
+        _ if has_failed_handshake => "TLS error",
         _ if matches!(error, Error::WrongCluster { .. }) => "wrong address",
         _ => "no response",
     };
@@ -83,7 +84,11 @@ impl StatusRequests {
             let builder = context.builder.clone().endpoints([address.clone()]).discover(false);
             let client = builder.deadline(context.timeout.min(REQUEST_TIMEOUT_MAX)).build();
             let address = address.clone();
-            let report = async { client?.status().await };
+            let report = async {
+                let client = client.map_err(|error| cause(&error, false))?;
+                let status = client.status().await;
+                status.map_err(|error| cause(&error, client.has_failed_handshake()))
+            };
             self.pending.spawn(async { (address, report.await) });
         }
     }
