@@ -80,10 +80,6 @@ async fn write_overtakes_overrides_of_a_large_service() {
     assert_overtaken(start().await, "PUT /v1/overrides", weight_of_version, 200).await;
 }
 
-
-
-
-
 #[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: limits"]

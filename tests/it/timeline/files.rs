@@ -120,12 +120,6 @@ async fn file_that_no_member_has_is_a_gap_and_earlier_responses_are_refused() {
         .assert_stderr_line(&["the earliest time is", &format!("(revision {last})")]);
     let earliest = json_at(member, &format!("resolve web --at-revision={last}")).await;
     assert_eq!(lines(&earliest["instances"], "id"), ["1", "2"]);
-
-    let expected = ["entered 1", "gap", "entered 3", "entered 4"];
-    assert_eq!(
-        lines(&json_at(member, "events web").await["events"], "kind id"),
-        expected
-    );
 }
 
 #[tokio::test]

@@ -177,10 +177,6 @@ impl TimelineView {
     pub(crate) fn rows(&self) -> Vec<&EventView> {
         let mut rows: Vec<_> = self.events.iter().chain(self.gaps.iter().map(|gap| &gap.row)).collect();
         rows.sort_by_key(|row| row.revision);
-        // The response to a request without options has each gap as an event too.
-        rows.dedup_by(|row, previous| {
-            row.kind == EventKind::Gap.as_str() && row.kind == previous.kind && row.revision == previous.revision
-        });
         rows
     }
 

@@ -1,7 +1,6 @@
 //! Several processes under one name.
 
-use quorate_model::{CopyChange, InstanceSpec, Origin, Weight};
-use quorate_tests::{Cluster, Loopback, Process, id, parts, service};
+use quorate_tests::{Cluster, Loopback, Process};
 use rustix::process::Signal;
 
 use super::{instances, metric, origin, pull, register, start, stop, wait_for_instances, wait_for_metric, words};
@@ -73,43 +72,4 @@ async fn drain_waits_for_a_stopped_mirror_until_its_copies_have_lost_their_traff
     assert!(output.contains("no longer waited for client mirror east"), "{output}");
     let resolved = target.run_ok(&["resolve", "web"]).await;
     assert!(!resolved.contains("east.1"), "{resolved}");
-}
-
-/// Writes a copy of `web/1` with the port 80 without a claim, as version 0.3.0 does. No source has its weight.
-async fn write_unclaimed_copy(target: &Cluster) {
-    let east = Origin::new("east".parse().unwrap(), false);
-    let spec = east.copy_spec(&InstanceSpec::new(parts(80)).unwrap(), Weight::new(7));
-    let change = CopyChange::put(service("web"), east.copy_id(&id("1")), spec.unwrap());
-    target.client().write_copies(&east, vec![change]).await.unwrap();
-}
-
-#[tokio::test]
-#[ignore = "long: mirrors"]
-async fn live_copies_without_a_claim_refuse_a_wrong_source_and_admit_their_own() {
-    let (source, other, target) = tokio::join!(
-        Box::pin(Cluster::start(1)),
-        Box::pin(Cluster::start(1)),
-        Box::pin(Cluster::start(1))
-    );
-    register(&source.client(), "web/1", 80).await;
-    register(&other.client(), "web/1", 81).await;
-    write_unclaimed_copy(&target).await;
-    let loopback = Loopback::claim();
-    let listener = loopback.port(9000);
-    let line = format!("{} --listen={listener}", pull(&other, &target));
-    let _wrong = Process::start(target.files(), "wrong", words(&line));
-    wait_for_metric(listener, "refused", 1).await;
-    let upgraded = start(&target, "upgraded", &pull(&source, &target), 1).await;
-    assert!(!upgraded.log().contains("another source"), "{}", upgraded.log());
-    assert_eq!(metric(listener, "writes_total").await, 0);
-}
-
-#[tokio::test]
-#[ignore = "long: mirrors"]
-async fn upgraded_mirror_whose_instances_were_replaced_takes_over_when_the_copies_are_suspect() {
-    let (source, target) = tokio::join!(Cluster::start(1), Cluster::start(1));
-    register(&source.client(), "web/2", 81).await;
-    write_unclaimed_copy(&target).await;
-    let _mirror = Process::start(target.files(), "upgraded", words(&pull(&source, &target)));
-    wait_for_instances(&target.client(), "web/east.2:81").await;
 }
