@@ -1,8 +1,7 @@
 //! The alert rules and the dashboard in `deploy/monitoring`.
 
-use std::{collections::BTreeSet, process::Command};
+use std::collections::BTreeSet;
 
-use quorate_tests::skip;
 use serde_json::Value;
 
 use quorate_tests::tree;
