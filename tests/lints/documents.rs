@@ -31,7 +31,7 @@ fn checks_report_planted_offences() {
     let text = "# Guarantees\n## G1 One\nwords\n## G3 Three\nNot yet: all of it.\n\
                 ## G3 Again\n- [`no_such_test`](../tests/lints/documents.rs)\n- [`root`](../tests/src/tree.rs)\n\
                 - [`checks_report_planted_offences`](../tests/lints/documents.rs)\n\
-                - [`isolated_member_reports_no_failures`](../tests/it/leases_checks_guards/probes.rs)\n";
+                - [`flipped_bit_is_detected_or_harmless`](../tests/it/guarantees/flips.rs)\n";
     check_guarantees(&SourceFile::planted(GUARANTEES, text), &mut offences);
     let expected = [
         "docs/guarantees.md:4: expected the section of G2",
