@@ -1,10 +1,7 @@
-//! Clusters of each product, started for a comparison and killed at its end. Products without servers run in this
-//! process.
+//! Clusters of each product, started for a comparison and killed at its end.
 
 use std::{
-    env, fs,
-    future::pending,
-    io, iter,
+    fs, io, iter,
     net::{Ipv4Addr, TcpListener},
     ops::Range,
     path::{Path, PathBuf},
@@ -12,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_bench::{Error, LoadFigures, LoadPlan, Workload, adapter::run_load};
+use quorate_bench::{Error, LoadFigures, LoadPlan, Workload};
 use quorate_model::MemberAddress;
 use serde_json::json;
 use tokio::{

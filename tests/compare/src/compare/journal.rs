@@ -111,24 +111,6 @@ impl Window {
             details,
         }
     }
-
-    /// The stage; none if another version of this program wrote the window and this one does not have the stage.
-    pub(super) fn stage(&self) -> Option<Stage> {
-        Stage::all().find(|stage| stage.name() == self.stage)
-    }
-
-    /// The product, as for [`stage`](Self::stage).
-    pub(super) fn peer(&self) -> Option<Peer> {
-        Peer::ALL.into_iter().find(|peer| peer.name() == self.peer)
-    }
-}
-
-/// Reads the windows that a run has measured so far.
-pub(super) fn read(run: &Path) -> Result<Vec<Window>, Error> {
-    let path = run.join(NAME);
-    let unreadable = |problem: String| Error::Plan(format!("{} cannot be read: {problem}", path.display()));
-    let text = fs::read_to_string(&path).map_err(|error| unreadable(error.to_string()))?;
-    parse(complete_lines(&text)).map_err(|error| unreadable(error.to_string()))
 }
 
 /// Drops an incomplete last line, which an interrupted run leaves behind.

@@ -344,14 +344,6 @@ impl Stage {
         }
     }
 
-    /// Number of watchers of a service, if the stage has any.
-    pub(super) fn watchers(self) -> Option<usize> {
-        match self.0.work {
-            Measurement::Watch { watchers } => Some(watchers),
-            _ => None,
-        }
-    }
-
     /// Number of idle instances in this stage if the plan preloads `loaded`.
     pub(super) fn preloaded(self, loaded: u64) -> u64 {
         match (self.0.work, loaded) {

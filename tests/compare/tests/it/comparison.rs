@@ -297,13 +297,6 @@ async fn churn_reports_each_quarter_and_is_not_continued_with_another_size() {
     }
 }
 
-/// A line of a journal, as an earlier run would have written it.
-fn window(stage: &str, peer: &str, more: &str, value: f64) -> String {
-    format!(
-        r#"{{"stage":"{stage}","peer":"{peer}","version":"1.0.0","command":"","run":0,"value":{value},"p50Ms":1.5,"p99Ms":2.5,"cpuSecondsPer1000":null,{more}}}"#
-    ) + "\n"
-}
-
 #[tokio::test]
 async fn directory_with_other_files_is_rejected_and_left_alone() {
     let directory = TempDir::with_prefix("quorate-test-").expect("a temporary directory");
