@@ -213,6 +213,8 @@ mod credentials;
 mod credentials_file;
 mod environment;
 mod error;
+#[doc(hidden)]
+pub mod follower;
 pub mod keys;
 mod lease_keeper;
 pub mod model;

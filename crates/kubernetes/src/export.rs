@@ -2,7 +2,6 @@
 
 mod backlog;
 mod entry;
-mod holds;
 mod job;
 mod plan;
 mod ports;
@@ -17,13 +16,13 @@ use futures::FutureExt as _;
 use jiff::Timestamp;
 use quorate_client::{
     Client,
+    follower::{Checkpoint, Holds},
     model::{ClusterId, Consistency, Filter, NamespaceName, Owner, ResolvedInstance, ServiceName},
 };
 use tokio::time::Instant;
 
 use self::{
     backlog::Backlog,
-    holds::Holds,
     job::{Effect, Job},
     plan::{Context, ObjectChange},
 };
@@ -31,7 +30,7 @@ use crate::{
     api::{Api, Collection, Kind},
     args::{Args, ExportKind, ExportPattern},
     cache::{Cache, Change},
-    feed::{Checkpoint, Feed, Start},
+    feed::{Feed, Start},
     identity::{Identity, NameKey},
     objects::{Labels, ServiceObject, Slice},
     problem::{Problem, Reason},
@@ -40,6 +39,10 @@ use crate::{
 
 /// An empty export is checked at least this often, because the wall clock can jump.
 const RECHECK_MAX: Duration = Duration::from_hours(1);
+
+/// The holds of one namespace, which each step polls, and those of all, which share the 1,000 subscriptions of a client.
+const HOLDS_MAX: usize = 100;
+const ALL_HOLDS_MAX: usize = 500;
 
 pub(crate) struct Export<'a> {
     args: &'a Args,
@@ -104,7 +107,7 @@ impl<'a> Export<'a> {
             object_api,
             slice_api,
             feed: Feed::new(
-                watch.acknowledge_by_hand(),
+                watch,
                 Start {
                     key: NameKey::new(&client, &args.cluster_name),
                     import: None,
@@ -113,7 +116,7 @@ impl<'a> Export<'a> {
             ),
             client,
             backlog: Backlog::new(),
-            holds: Holds::new(args.export.len()),
+            holds: Holds::new(HOLDS_MAX.min(ALL_HOLDS_MAX / args.export.len().max(1))),
             has_started: false,
             inherited: BTreeSet::new(),
             creating: BTreeSet::new(),
@@ -151,7 +154,7 @@ impl Direction for Export<'_> {
             }
             changes = self.objects.next() => changes.iter().flat_map(Change::services).collect(),
             changes = self.slices.next() => changes.iter().flat_map(Change::services).collect(),
-            () = self.holds.run() => Vec::new(),
+            _ = self.holds.next() => Vec::new(),
         };
         if !self.has_started {
             self.inherited.extend(services.iter().cloned());

@@ -3,11 +3,12 @@
 mod catalog;
 mod start;
 
-use std::{mem, time::Duration};
+use std::time::Duration;
 
 use futures::{FutureExt as _, future::LocalBoxFuture};
 use quorate_client::{
-    WatchBuilder, WatchCheckpoint, Watcher,
+    WatchBuilder,
+    follower::{Checkpoint, Follower},
     model::{ResolvedInstance, Revision, ServiceName},
 };
 use tokio::{
@@ -32,26 +33,16 @@ pub(crate) struct Feed {
     watch: WatchBuilder,
     start: Start,
     state: State,
+    follower: Follower,
     catalog: Catalog,
     problem: Option<Problem>,
-}
-
-/// Identifies the events that a feed had returned at some time.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Checkpoint {
-    /// Identifies the watch.
-    opened_at: Instant,
-    events: WatchCheckpoint,
 }
 
 enum State {
     /// A linearizable read determines the revision that the watch has to reach.
     Reading(LocalBoxFuture<'static, Result<(Revision, Instant), Problem>>),
     Watching {
-        watcher: Box<Watcher>,
         opened_at: Instant,
-        /// The previous watch. It stays open until its successor has a state, so that barriers always wait for one.
-        replaced: Option<Box<Watcher>>,
     },
 }
 
@@ -61,6 +52,7 @@ impl Feed {
         Self {
             watch,
             state: State::reading(start.clone(), Duration::ZERO),
+            follower: Follower::default(),
             start,
             catalog: Catalog::new(keeps),
             problem: None,
@@ -73,21 +65,19 @@ impl Feed {
         let result = match &mut self.state {
             State::Reading(read) => read.await.map(|(revision, read_at)| {
                 self.catalog.require(revision, Some(read_at));
+                self.follower.open(self.watch.clone());
                 self.state = State::Watching {
-                    watcher: Box::new(self.watch.clone().open()),
                     opened_at: Instant::now(),
-                    replaced: None,
                 };
                 Vec::new()
             }),
-            State::Watching { watcher, .. } if self.problem.is_some() => watcher
-                .next()
-                .await
-                .map(|event| self.catalog.apply(event))
-                .map_err(failure),
-            State::Watching { watcher, opened_at, .. } => {
+            State::Watching { .. } if self.problem.is_some() => {
+                let event = self.follower.next().await;
+                event.map(|event| self.catalog.apply(event)).map_err(failure)
+            }
+            State::Watching { opened_at } => {
                 let deadline = self.catalog.confirmed_at().unwrap_or(*opened_at) + CURRENT_FOR;
-                let Ok(event) = timeout_at(deadline, watcher.next()).await else {
+                let Ok(event) = timeout_at(deadline, self.follower.next()).await else {
                     let message = "cannot watch in Quorate: no member with a quorum responds";
                     self.problem = Some(Problem::new(Reason::Unavailable, message));
                     return Vec::new();
@@ -99,6 +89,7 @@ impl Feed {
             self.problem = None;
         }
         result.unwrap_or_else(|problem| {
+            self.follower.release_replaced();
             self.catalog.invalidate();
             self.problem = Some(problem);
             self.state = State::reading(self.start.clone(), PAUSE);
@@ -126,34 +117,22 @@ impl Feed {
 
     /// Absent if there are no events to acknowledge.
     pub(crate) fn checkpoint(&self) -> Option<Checkpoint> {
-        let State::Watching { watcher, opened_at, .. } = &self.state else {
-            return None;
-        };
-        let opened_at = *opened_at;
-        watcher.checkpoint().map(|events| Checkpoint { opened_at, events })
+        self.follower.checkpoint()
     }
 
     /// Tells propagation barriers that the events up to `limit`, or else all events so far, have taken effect. Also
     /// replaces an old watch.
     pub(crate) fn acknowledge(&mut self, limit: Option<Checkpoint>) {
-        let State::Watching {
-            watcher,
-            opened_at,
-            replaced,
-        } = &mut self.state
-        else {
+        let (State::Watching { opened_at }, Some(position)) = (&mut self.state, self.follower.position()) else {
             return;
         };
-        let Some(position) = watcher.position() else { return };
-        match limit {
-            None => watcher.acknowledge(),
-            Some(limit) if limit.opened_at == *opened_at => watcher.acknowledge_checkpoint(limit.events),
-            Some(_) => return,
+        if !self.follower.acknowledge(limit) {
+            return;
         }
-        *replaced = None;
+        self.follower.release_replaced();
         if self.catalog.is_current() && opened_at.elapsed() > REOPEN_AFTER {
             self.catalog.require(position.revision, None);
-            *replaced = Some(mem::replace(watcher, Box::new(self.watch.clone().open())));
+            self.follower.open(self.watch.clone());
             *opened_at = Instant::now();
         }
     }

@@ -1,8 +1,7 @@
 //! Decides which markers of the source may be acknowledged, and which propagation barriers that needs. No I/O.
 //!
 //! Writes have increasing numbers. A marker may be acknowledged when all writes up to its number have propagated at the
-//! target. Acknowledgements are cumulative, so a service with laggards would block all others. Such a service gets a
-//! *hold*: a subscription of its own at the source, which is never acknowledged and blocks only its barriers.
+//! target. A service with laggards gets a [hold](quorate_client::follower::Holds), so that it does not block the others.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

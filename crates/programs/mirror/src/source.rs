@@ -5,7 +5,7 @@ mod quorate;
 
 use std::rc::Rc;
 
-use quorate_client::WatchCheckpoint;
+use quorate_client::follower;
 use quorate_model::{ClusterId, NamespaceName, ServiceName};
 
 use self::{consul::ConsulSource, quorate::QuorateSource};
@@ -22,10 +22,7 @@ pub(crate) enum Source {
 /// Identifies the events up to a marker.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Checkpoint {
-    Watch {
-        generation: u64,
-        events: WatchCheckpoint,
-    },
+    Watch(follower::Checkpoint),
     /// The index of the services of Consul.
     Index(u64),
 }

@@ -1,12 +1,15 @@
 //! A namespace of Quorate as the source: a watch that is acknowledged by hand.
 
-use std::{collections::BTreeMap, future::pending, mem, rc::Rc, time::Duration};
+use std::{collections::BTreeMap, mem, rc::Rc, time::Duration};
 
 use futures::{
-    FutureExt as _, StreamExt as _,
+    FutureExt as _,
     future::{LocalBoxFuture, OptionFuture, join_all},
 };
-use quorate_client::{Client, Reason, ResetReason, WatchChange, WatchEvent, WatchPosition, Watcher};
+use quorate_client::{
+    Client, Reason, ResetReason, WatchChange, WatchEvent, WatchPosition,
+    follower::{Follower, Holds},
+};
 use quorate_consul_mapping::{
     attributes::{self, Attributes, SERVICES, ServiceId},
     copies::ORIGIN_KEY,
@@ -16,7 +19,6 @@ use quorate_model::{
     ServiceName, TokenId,
 };
 use tokio::time::{Instant, sleep};
-use tokio_stream::StreamMap;
 
 use super::{Checkpoint, Event};
 use crate::{
@@ -45,12 +47,9 @@ pub(crate) struct QuorateSource {
     nodes: Nodes,
     /// Completes when a new watch has to be opened.
     opening: LocalBoxFuture<'static, Result<Start, Error>>,
-    watcher: Option<Watcher>,
-    /// The previous watch, or that of [`block`](Self::block). It stays open until its successor has a state, so that
-    /// barriers always wait for one.
-    replaced: Option<Watcher>,
-    /// The number of opened watches.
-    generation: u64,
+    follower: Follower,
+    /// Whether a watch was ever opened.
+    has_opened: bool,
     gate: Gate,
     /// The state of a `Reset` with the later changes, until the source has proved to be current.
     unproved: Option<Items>,
@@ -65,8 +64,7 @@ pub(crate) struct QuorateSource {
     /// The epoch of a watch that the next watch continues, because it is opened again with the same rules.
     reopened_in: Option<Epoch>,
     queued: Option<Event>,
-    holds: StreamMap<ServiceName, Watcher>,
-    holds_max: usize,
+    holds: Holds,
     /// The token of the stream of the watch.
     token: Option<TokenId>,
 }
@@ -228,9 +226,8 @@ impl QuorateSource {
             cluster,
             format,
             nodes: Nodes::new(),
-            watcher: None,
-            replaced: None,
-            generation: 0,
+            follower: Follower::default(),
+            has_opened: false,
             gate: Gate::default(),
             unproved: None,
             is_continued: false,
@@ -239,8 +236,7 @@ impl QuorateSource {
             checking: None,
             reopened_in: None,
             queued: None,
-            holds: StreamMap::new(),
-            holds_max: HOLDS_MAX.min(ALL_HOLDS_MAX / workers),
+            holds: Holds::new(HOLDS_MAX.min(ALL_HOLDS_MAX / workers)),
             token: None,
         }
     }
@@ -258,16 +254,12 @@ impl QuorateSource {
 
     /// Blocks all barriers of the namespace until the first watch has a state.
     pub(crate) async fn block(&mut self) {
-        if self.is_blocking() {
-            return;
-        }
         let watch = self.cluster.client.watch_namespace(no_instances());
-        // The first watch reports the same error.
-        drop(Watcher::next(self.replaced.insert(watch.acknowledge_by_hand().open())).await);
+        self.follower.block(watch).await;
     }
 
     pub(crate) fn is_blocking(&self) -> bool {
-        self.replaced.is_some()
+        self.follower.is_blocking()
     }
 
     pub(super) async fn next(&mut self) -> Event {
@@ -280,7 +272,7 @@ impl QuorateSource {
                     Ok(start) => self.open(start),
                     Err(error) => Some(self.fail(error)),
                 },
-                event = next_event(self.watcher.as_mut()), if self.checking.is_none() => match event {
+                event = self.follower.next(), if self.checking.is_none() => match event {
                     Ok(event @ WatchEvent::Reset { reason: ResetReason::Large | ResetReason::Slow, .. }) => {
                         self.check_rules(event);
                         None
@@ -294,21 +286,13 @@ impl QuorateSource {
                         None
                     }
                     Ok(event) => self.apply(event, false),
-                    Err(error) => {
-                        self.watcher = None;
-                        Some(self.fail(self.cluster.side.error(&error)))
-                    }
+                    Err(error) => Some(self.fail(self.cluster.side.error(&error))),
                 },
                 Some((event, has_same_rules)) = OptionFuture::from(self.checking.as_mut()) => {
                     self.checking = None;
                     self.apply(event, has_same_rules)
                 }
-                Some((service, event)) = self.holds.next() => {
-                    if event.is_err() {
-                        self.holds.remove(&service);
-                    }
-                    Some(Event::Held(service, event.is_ok()))
-                }
+                (service, is_held) = self.holds.next() => Some(Event::Held(service, is_held)),
             };
             if let Some(event) = event {
                 return event;
@@ -327,8 +311,7 @@ impl QuorateSource {
     /// The watch may have resumed with fewer rules, which it would keep although the poll finds the known rules again.
     fn reopen(&mut self, epoch: Epoch) {
         self.reopened_in = Some(epoch);
-        let previous = self.watcher.take();
-        self.replaced = self.replaced.take().or(previous);
+        self.follower.retire();
         self.opening = self.cluster.clone().prepare_watch(None, Duration::ZERO).boxed_local();
     }
 
@@ -346,10 +329,7 @@ impl QuorateSource {
             self.cluster.client = self.cluster.client.with_new_watch_stream();
         }
         let watch = self.cluster.client.watch_namespace(filter());
-        let watch = watch.for_mirror();
-        let previous = self.watcher.replace(watch.acknowledge_by_hand().open());
-        self.replaced = self.replaced.take().or(previous);
-        self.generation += 1;
+        self.follower.open(watch.for_mirror());
         self.has_state = false;
         self.reopened_in
             .take_if(|_| self.access.as_ref() != Some(&start.access));
@@ -361,12 +341,13 @@ impl QuorateSource {
         self.opening = cluster
             .prepare_watch(Some((start.access, start.nodes)), RULES_INTERVAL)
             .boxed_local();
-        (self.generation == 1).then_some(Event::Listed(start.services))
+        let is_first = !mem::replace(&mut self.has_opened, true);
+        is_first.then_some(Event::Listed(start.services))
     }
 
     /// `continues` is set for a reset of the running watch with the same rules.
     fn apply(&mut self, event: WatchEvent, continues: bool) -> Option<Event> {
-        self.replaced = None;
+        self.follower.release_replaced();
         let is_fresh = self.gate.admits(&event, Instant::now());
         match event {
             WatchEvent::Reset { instances, .. } => {
@@ -404,9 +385,7 @@ impl QuorateSource {
             WatchEvent::Progress { .. } => {}
             WatchEvent::Loads(_) | _ => return None,
         }
-        let generation = self.generation;
-        let events = self.watcher.as_ref()?.checkpoint();
-        let checkpoint = events.map(|events| Checkpoint::Watch { generation, events });
+        let checkpoint = self.follower.checkpoint().map(Checkpoint::Watch);
         let marker = Event::Marker { is_fresh, checkpoint };
         if self.unproved.is_none() {
             return Some(marker);
@@ -420,22 +399,15 @@ impl QuorateSource {
         })
     }
 
-    pub(crate) fn acknowledge(&self, checkpoint: Checkpoint) {
-        if let (Some(watcher), Checkpoint::Watch { generation, events }) = (&self.watcher, checkpoint)
-            && generation == self.generation
-        {
-            watcher.acknowledge_checkpoint(events);
+    pub(crate) fn acknowledge(&mut self, checkpoint: Checkpoint) {
+        if let Checkpoint::Watch(checkpoint) = checkpoint {
+            self.follower.acknowledge(Some(checkpoint));
         }
     }
 
     /// Blocks the barriers of a service, from [`Event::Held`] on. Returns whether the hold is new.
     pub(crate) fn hold(&mut self, service: &ServiceName) -> bool {
-        let is_new = self.holds.len() < self.holds_max && !self.holds.contains_key(service);
-        if is_new {
-            let watch = self.cluster.client.watch(service, filter());
-            self.holds.insert(service.clone(), watch.acknowledge_by_hand().open());
-        }
-        is_new
+        self.holds.add(service, self.cluster.client.watch(service, filter()))
     }
 
     pub(crate) fn release(&mut self, service: &ServiceName) {
@@ -445,19 +417,8 @@ impl QuorateSource {
     /// Ends all subscriptions, so that barriers wait only for the next process. The holds end last, because the watch
     /// has acknowledged their changes.
     pub(crate) async fn close(&mut self) {
-        let mut holds = mem::take(&mut self.holds);
-        let services: Vec<_> = holds.keys().cloned().collect();
-        let holds = services.iter().filter_map(|service| holds.remove(service));
-        let watchers = self.replaced.take().into_iter().chain(self.watcher.take());
-        join_all(watchers.map(Watcher::close)).await;
-        join_all(holds.map(Watcher::close)).await;
-    }
-}
-
-async fn next_event(watcher: Option<&mut Watcher>) -> Result<WatchEvent, quorate_client::Error> {
-    match watcher {
-        Some(watcher) => Watcher::next(watcher).await,
-        None => pending().await,
+        join_all(self.follower.close()).await;
+        join_all(self.holds.close()).await;
     }
 }
 
