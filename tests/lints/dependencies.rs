@@ -67,13 +67,16 @@ fn every_dependency_is_used() {
 
 #[test]
 fn run_and_test_build_each_library_with_the_same_features() {
-    let of_tests = packages_with_features(&["--workspace", "--edges=normal,build,dev"]);
-    let of_run = packages_with_features(&["--edges=normal,build"]);
-    let different: Vec<_> = of_run.difference(&of_tests).collect();
-    assert!(
-        different.is_empty(),
-        "tests need more features than {different:?}: add them to {TEST_FEATURES}"
-    );
+    // A library can be built twice, with other features for build scripts and macros.
+    for edges in ["normal,no-proc-macro", "normal,build"] {
+        let of_tests = packages_with_features(&["--workspace", &format!("--edges={edges},dev")]);
+        let of_run = packages_with_features(&[&format!("--edges={edges}")]);
+        let different: Vec<_> = of_run.difference(&of_tests).collect();
+        assert!(
+            different.is_empty(),
+            "tests need more features than {different:?}: add them to {TEST_FEATURES}"
+        );
+    }
 }
 
 fn packages_with_features(options: &[&str]) -> BTreeSet<String> {

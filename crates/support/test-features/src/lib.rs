@@ -7,5 +7,6 @@
 use num_traits as _;
 use prost_reflect as _;
 use rand_of_turmoil as _;
+use semver as _;
 use serde_json as _;
 use tokio as _;
