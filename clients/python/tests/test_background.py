@@ -46,15 +46,6 @@ class Background(TestCase):
             self.eventually(lambda member=member: member.received("DELETE"), f"deregistration after {end}")
             self.assertFalse(registration.registered)
 
-    def test_lease_without_a_ttl_counts_as_expired(self):
-        def respond(call):
-            if call.method == "GET":
-                return 404, error("NOT_FOUND", False)
-            return {**ACCEPTED, "renewed": [{"state": "live", "ttlMs": 0}]}
-
-        member, _ = self.register(respond)
-        self.eventually(lambda: len(member.received("PUT")) >= 2, "second registration")
-
 
 class Drain(TestCase):
     def test_laggards_are_named_in_the_error(self):

@@ -175,7 +175,7 @@ async fn command_runs_while_the_registry_is_down_or_the_id_is_taken() {
     wait_for_log(&wrapper, "cannot update the registry").await;
     cluster.member(1).start();
     wait_for_log(&wrapper, "ALREADY_EXISTS").await;
-    wait_for_log(&wrapper, "choose another id, or remove that instance").await;
+    wait_for_log(&wrapper, "choose another id, or have an operator remove").await;
     cluster.run_ok(&["deregister", "web", "--id=one"]).await;
     wait_for_states(&cluster, ENABLED).await;
 }

@@ -99,7 +99,8 @@ async fn exact_clone_leaves_a_renewed_lease_to_its_guard() {
     let clone = guarded.agent_at("clone", 2);
     eventually(SETTLED_WITHIN * 2, "the clone reports the conflict", async || {
         client.renew(vec![lease]).await.unwrap();
-        ensure(clone.log().contains("ALREADY_EXISTS"), clone.log())
+        // While the other agent may still be a predecessor, the line has a further remark.
+        ensure(clone.log().contains("(ALREADY_EXISTS)\n"), clone.log())
     })
     .await;
     stop(clone).await;
