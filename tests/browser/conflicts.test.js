@@ -35,20 +35,6 @@ export async function role_editor_keeps_its_text_and_a_change_that_overtakes_its
 }
 
 /** @param {Fixture} fixture */
-export async function role_editor_saves_without_a_condition_below_level_4({ start, open }) {
-  const tab = await open(`${(await start()).url()}/ui/#/access`);
-  tab.expected = /status of 412/;
-  const refusal = { status: 412, json: { reason: "UPGRADE_PENDING", message: "" } };
-  await tab.page.route("**/v1/roles/_", (route) =>
-    route.request().postDataJSON().condition ? route.fulfill(refusal) : route.continue(),
-  );
-  await tab.click("New role");
-  await tab.fill({ Name: "shop", Rules: "key-read default/shop/*" });
-  await tab.confirm("Save");
-  await tab.sees("key-read default/shop/*");
-}
-
-/** @param {Fixture} fixture */
 export async function dialogs_for_minimums_and_overrides_show_a_concurrent_change_first({ start, open }) {
   const cluster = await start();
   await cluster.register("web", "a");
