@@ -149,6 +149,9 @@ async fn each_api_reads_the_registrations_of_all_others() {
     let mut events = HttpApi::of(cluster.member(3))
         .events(&format!("/v1/watch?service={SERVICE}"))
         .await;
+    // A write before the first state of a watch would be part of that state, and no change.
+    watcher.next().await.expect("the watch begins");
+    events.next_of("reset").await;
     for (writer, port) in ALL.into_iter().zip(8_001..) {
         writer.register(&cluster, port).await;
         assert_reads(&cluster, writer, &[format!("10.0.0.1:{port}")]).await;
