@@ -52,6 +52,9 @@ pub(crate) struct Attributes {
     /// The metadata of the data center, if that is AWS.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) aws: Option<BTreeMap<String, String>>,
+    /// Whether the data center has the name `Netflix`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_in_netflix: bool,
     /// The URLs and the names of groups, by the names of their fields.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) texts: BTreeMap<String, String>,

@@ -5,7 +5,7 @@ use quorate_registry::aliases;
 
 use crate::{attributes::Attributes, catalog::Entry, history::Action, metadata, names, status::Status, writer::Writer};
 
-/// The class of the data center `MyOwn`.
+/// The class of all data centers but AWS.
 const DATA_CENTER_CLASS: &str = "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo";
 const AWS_CLASS: &str = "com.netflix.appinfo.AmazonInfo";
 
@@ -76,7 +76,9 @@ pub(crate) fn write(writer: &mut Writer, entry: &Entry, action: Action) {
 fn write_data_center(writer: &mut Writer, attributes: Option<&Attributes>) {
     let Some(aws) = attributes.and_then(|it| it.aws.as_ref()) else {
         let class = Some(("class", DATA_CENTER_CLASS));
-        return writer.object_with("dataCenterInfo", class, |writer| writer.text("name", "MyOwn"));
+        let is_in_netflix = attributes.is_some_and(|it| it.is_in_netflix);
+        let name = if is_in_netflix { "Netflix" } else { "MyOwn" };
+        return writer.object_with("dataCenterInfo", class, |writer| writer.text("name", name));
     };
     writer.object_with("dataCenterInfo", Some(("class", AWS_CLASS)), |writer| {
         writer.text("name", "Amazon");

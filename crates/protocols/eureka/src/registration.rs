@@ -86,6 +86,7 @@ impl Registration {
                 .number("countryId")?
                 .filter(|id| *id != Attributes::COUNTRY_DEFAULT),
             aws: aws_metadata(fields)?,
+            is_in_netflix: fields.object("dataCenterInfo")?.text("name")?.as_deref() == Some("Netflix"),
             dirty_at_ms: fields.number("lastDirtyTimestamp")?,
             renewal_interval_s: seconds("renewalIntervalInSecs", RENEWAL_INTERVAL_S_DEFAULT)?,
             duration_s: seconds("durationInSecs", DURATION_S_DEFAULT)?,

@@ -95,6 +95,10 @@ fn rare_fields_are_returned() {
     for (name, value) in changes.as_object().unwrap() {
         assert_eq!(fields[name], *value);
     }
+    for name in ["Netflix", "MyOwn"] {
+        let fields = shown(registered(&json!({"dataCenterInfo": {"name": name}})).unwrap());
+        assert_eq!(fields["dataCenterInfo"]["name"], name);
+    }
     for (status, expected) in [("UP", "OUT_OF_SERVICE"), ("DOWN", "DOWN")] {
         let overridden = parse(&json!({"status": status, "overriddenStatus": "OUT_OF_SERVICE"}));
         assert_eq!(overridden.unwrap().attributes.status.as_str(), expected);
