@@ -79,6 +79,9 @@ struct Entry {
     lapsed: bool,
 }
 
+/// The longest grace after an outage. It follows the wall clocks, which are arbitrary in the simulation.
+const GRACE_MAX: Duration = Duration::from_secs(150);
+
 /// Time that members report as not counting towards the TTL of leases, since some moment.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct LapseAllowance {
@@ -88,6 +91,8 @@ pub(crate) struct LapseAllowance {
     pub(crate) unarmed: Duration,
     /// How often leases were reset to their full TTL, and restarts that may hide a reset.
     pub(crate) resets: u32,
+    /// Whether a leader has reported a reset, with which the grace after an outage begins.
+    pub(crate) has_grace: bool,
 }
 
 // === impl LeaseHolders ===
@@ -382,11 +387,13 @@ impl LeaseTable {
                     uncounted,
                     unarmed,
                     resets,
+                    has_grace,
                 } = allowance(abandoned_at);
                 let bound = entry.ttl.mul_f64(1.11) + Duration::from_secs(3) + self.commit_delay;
                 // Nothing lapses without a leader. A new leader may count up to three seconds of that time again.
-                let more =
-                    unarmed + uncounted.mul_f64(1.06) + (entry.ttl.mul_f64(1.06) + Duration::from_secs(2)) * resets;
+                let grace = if has_grace { GRACE_MAX } else { Duration::ZERO };
+                let per_reset = entry.ttl.mul_f64(1.06) + Duration::from_secs(2);
+                let more = unarmed + (uncounted + grace).mul_f64(1.06) + per_reset * resets;
                 if requested_at > abandoned_at + bound + more {
                     self.problems.insert(format!(
                         "abandoned lease {lease} has not lapsed at {requested_at:?}, with allowances of \

@@ -32,6 +32,8 @@ struct Reports {
     uncounted: BTreeMap<usize, Vec<(Duration, Duration)>>,
     /// When a report showed that a host has reset leases to their full TTL, or has restarted, which may hide a reset.
     resets: Vec<Duration>,
+    /// When a leader last reported a reset.
+    reset_at: Option<Duration>,
     /// When a host reported that it could let leases lapse.
     armed: Vec<Duration>,
     /// Latest uncounted time and number of resets of each host.
@@ -95,6 +97,7 @@ impl StatusMonitor {
             unarmed: reports.unarmed(since),
             uncounted: reports.uncounted.values().map(of_host).sum(),
             resets: u32::try_from(reports.resets.iter().filter(|at| **at >= since).count()).unwrap_or(u32::MAX),
+            has_grace: reports.reset_at.is_some_and(|at| at >= since),
         }
     }
 
@@ -147,6 +150,9 @@ impl Reports {
         let more = reported.0.saturating_sub(uncounted);
         if !more.is_zero() {
             self.uncounted.entry(host).or_default().push((now, more));
+        }
+        if reported.1 > resets {
+            self.reset_at = Some(now);
         }
         if has_restarted || reported.1 > resets {
             self.resets.push(now);

@@ -8,7 +8,7 @@ pub use holds::Holds;
 
 use crate::{Error, WatchBuilder, WatchCheckpoint, WatchEvent, WatchPosition, Watcher};
 
-/// A watch that is acknowledged by hand, and that can be replaced without a moment in which barriers wait for nobody.
+/// A watch that is acknowledged by hand. A replaced watch blocks barriers until its successor has a state.
 #[derive(Debug, Default)]
 pub struct Follower {
     watcher: Option<Watcher>,

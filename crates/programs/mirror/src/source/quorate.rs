@@ -1,6 +1,6 @@
 //! A namespace of Quorate as the source: a watch that is acknowledged by hand.
 
-use std::{collections::BTreeMap, mem, rc::Rc, time::Duration};
+use std::{collections::BTreeMap, rc::Rc, time::Duration};
 
 use futures::{
     FutureExt as _,
@@ -48,8 +48,6 @@ pub(crate) struct QuorateSource {
     /// Completes when a new watch has to be opened.
     opening: LocalBoxFuture<'static, Result<Start, Error>>,
     follower: Follower,
-    /// Whether a watch was ever opened.
-    has_opened: bool,
     gate: Gate,
     /// The state of a `Reset` with the later changes, until the source has proved to be current.
     unproved: Option<Items>,
@@ -227,7 +225,6 @@ impl QuorateSource {
             format,
             nodes: Nodes::new(),
             follower: Follower::default(),
-            has_opened: false,
             gate: Gate::default(),
             unproved: None,
             is_continued: false,
@@ -334,14 +331,13 @@ impl QuorateSource {
         self.reopened_in
             .take_if(|_| self.access.as_ref() != Some(&start.access));
         self.gate = start.gate;
-        self.access = Some(start.access.clone());
+        let is_first = self.access.replace(start.access.clone()).is_none();
         self.checking = None;
         self.nodes.clone_from(&start.nodes);
         let cluster = self.cluster.clone();
         self.opening = cluster
             .prepare_watch(Some((start.access, start.nodes)), RULES_INTERVAL)
             .boxed_local();
-        let is_first = !mem::replace(&mut self.has_opened, true);
         is_first.then_some(Event::Listed(start.services))
     }
 
