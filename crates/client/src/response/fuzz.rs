@@ -429,17 +429,17 @@ fn key_responses_reject_damaged_messages() {
 
 #[test]
 fn xds_responses_reject_damaged_messages() {
-    let client = cluster::XdsClient {
+    let client = cluster::XdsClientStatus {
         node_id: "edge-1".to_owned(),
         token_id: "00000000000a".to_owned(),
         services: vec!["default/web".to_owned()],
         last_rejection_ms: Some(7),
-        ..cluster::XdsClient::default()
+        ..cluster::XdsClientStatus::default()
     };
     let clients = messages!(cluster::ListXdsClientsResponse {
         clients: vec![client.clone(); 3]
     });
-    fuzz::<ClusterResponse<ResponsePage<Vec<XdsClient>>>, _>("ListXdsClientsResponse, XdsClient", clients);
+    fuzz::<ClusterResponse<ResponsePage<Vec<XdsClient>>>, _>("ListXdsClientsResponse, XdsClientStatus", clients);
 }
 
 #[test]

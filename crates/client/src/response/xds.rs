@@ -71,10 +71,10 @@ impl TryFrom<pb::ListXdsClientsResponse> for ClusterResponse<ResponsePage<Vec<Xd
     }
 }
 
-impl TryFrom<pb::XdsClient> for XdsClient {
+impl TryFrom<pb::XdsClientStatus> for XdsClient {
     type Error = InvalidField;
 
-    fn try_from(message: pb::XdsClient) -> Result<Self, InvalidField> {
+    fn try_from(message: pb::XdsClientStatus) -> Result<Self, InvalidField> {
         Ok(Self {
             node_id: message.node_id,
             node_cluster: message.node_cluster,

@@ -38,10 +38,10 @@ impl xds_server::Xds for XdsService {
     }
 }
 
-fn client(stream: ProxyStatus) -> pb::XdsClient {
+fn client(stream: ProxyStatus) -> pb::XdsClientStatus {
     let texts = |keys: &[ServiceKey]| keys.iter().map(ToString::to_string).collect();
     let (last_rejection, rejected_ago) = stream.last_rejection.unzip();
-    pb::XdsClient {
+    pb::XdsClientStatus {
         node_id: stream.client.node_id,
         node_cluster: stream.client.node_cluster,
         user_agent: stream.client.user_agent,

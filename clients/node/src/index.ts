@@ -1,0 +1,11 @@
+export { Quorate } from "./client.js";
+export { QuorateError } from "./errors.js";
+export type { KeyEntry } from "./gen/quorate/registry/v1/keys_pb.js";
+export type { Instance } from "./gen/quorate/registry/v1/registry_pb.js";
+export type { KeyWatch } from "./key-watch.js";
+export type { Condition, Keys } from "./keys.js";
+export type { Options } from "./options.js";
+export { addressOf } from "./pick.js";
+export type { Registration, Spec } from "./registration.js";
+export type { Service } from "./service.js";
+export type { Filter } from "./service-watcher.js";
