@@ -6,7 +6,8 @@ use quorate_model::{InvalidValue, NamespaceName, ServiceName};
 
 const SCHEME: &str = "quorate://";
 
-/// The URI of a service: `quorate://service`, or `quorate://namespace/service`.
+/// The URI of a service: `quorate://service`, or `quorate://namespace/service`. As in the targets of gRPC, the scheme
+/// may have a third slash.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct ServiceUri {
     /// The namespace, if the URI contains one.
@@ -28,6 +29,7 @@ impl FromStr for ServiceUri {
             )
         };
         let path = text.strip_prefix(SCHEME).ok_or_else(|| error("has the wrong scheme"))?;
+        let path = path.strip_prefix('/').unwrap_or(path);
         let (namespace, service) = match path.split_once('/') {
             Some((namespace, service)) => (Some(namespace), service),
             None => (None, path),
@@ -60,7 +62,7 @@ mod tests {
         for text in ["quorate://payments", "quorate://shop/payments"] {
             assert_eq!(text.parse::<ServiceUri>().unwrap().to_string(), text);
         }
-        let uri: ServiceUri = "quorate://shop/payments".parse().unwrap();
+        let uri: ServiceUri = "quorate:///shop/payments".parse().unwrap();
         assert_eq!(uri.namespace, Some("shop".parse().unwrap()));
         assert_eq!(uri.service, "payments".parse().unwrap());
     }
@@ -72,7 +74,7 @@ mod tests {
             "http://payments",
             "quorate:payments",
             "quorate://",
-            "quorate:///payments",
+            "quorate:////payments",
             "quorate://shop/",
             "quorate://shop/payments/",
             "quorate://pay ments",

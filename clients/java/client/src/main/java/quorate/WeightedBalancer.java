@@ -40,6 +40,7 @@ final class WeightedBalancer extends LoadBalancer {
         this.helper = helper;
     }
 
+    /** Unlike round_robin, this accepts an empty list, and gives up its connections. */
     @Override
     public Status acceptResolvedAddresses(ResolvedAddresses resolved) {
         target = resolved.getAttributes().get(TARGET);
@@ -51,12 +52,6 @@ final class WeightedBalancer extends LoadBalancer {
         }
         updatePicker();
         return Status.OK;
-    }
-
-    /** Unlike round_robin, this balancer gives up its connections when the list is empty. */
-    @Override
-    public boolean canHandleEmptyAddressListFromNameResolution() {
-        return true;
     }
 
     @Override
