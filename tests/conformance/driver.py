@@ -23,7 +23,7 @@ ALL = ("go", "java", "node", "python", "rust")
 # The libraries that have a default address, and HTTP clients.
 THIN = ("go", "java", "node")
 # A faster start matters more than the speed of long loops.
-JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dstdout.encoding=UTF-8"]
+QUICK_START = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
 
 
 class DriverError(Exception):
@@ -41,7 +41,7 @@ def command_of(language):
     directory = project(language)
     return {
         "go": [directory / "driver"],
-        "java": [*JAVA, "--class-path", f"{directory}:{directory}/lib/*", "Driver"],
+        "java": ["java", *QUICK_START, "-Dstdout.encoding=UTF-8", "--class-path", f"{directory}:{directory}/lib/*", "Driver"],
         "node": ["node", directory / "driver.mjs"],
         "python": ["python3", directory / "driver.py"],
         "rust": [Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"), "debug/examples/conformance-driver")],

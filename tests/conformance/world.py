@@ -78,7 +78,8 @@ class World:
             process.kill()
             process.wait()
         for log in sorted(self.directory.glob("*.log")) if kind else []:
-            print(f"--- {log.name}", *log.read_text().splitlines()[-12:], sep="\n")
+            lines = [line for line in log.read_text().splitlines() if " INFO " not in line]
+            print(f"--- {log.name}", *lines[-8:], sep="\n")
         self._temporary.cleanup()
 
     def spawn(self, name, command, variables=None, pipes=None, **options):

@@ -5,8 +5,7 @@ import subprocess
 import time
 from pathlib import Path
 
-import driver as drivers_module
-from driver import THIN
+from driver import QUICK_START, THIN
 from world import all_return, each, scenario
 
 
@@ -45,7 +44,7 @@ def service_of_ten_thousand_instances(world):
 
 @scenario(alone=True)
 def idle_program_with_fifty_watches_has_one_connection(world):
-    drivers_module.JAVA[1:] = []
+    QUICK_START.clear()
     world.start_cluster()
     drivers = world.drivers(THIN)
     each(drivers, lambda driver: driver.register())

@@ -105,7 +105,10 @@ abstract class WatchStream<Q, R> {
                 final boolean hasEnded = inbox.ended.getCount() == 0;
                 List<R> responses = new ArrayList<>();
                 inbox.responses.drainTo(responses);
-                responses.forEach(response -> receive(response, member));
+                for (R response : responses) {
+                    receive(response, member);
+                    call.request(1);
+                }
                 final boolean restartsTimer = !responses.isEmpty() || !expectsProgress;
                 expectsProgress = respond(call::sendMessage);
                 if (hasEnded) {
@@ -116,7 +119,6 @@ abstract class WatchStream<Q, R> {
                     String problem = "the member " + connection.address() + " is silent or outdated";
                     return new QuorateException("UNAVAILABLE", problem);
                 }
-                call.request(responses.size());
                 work.tryAcquire(silentAt - Members.now(), MILLISECONDS);
                 work.drainPermits();
             }
