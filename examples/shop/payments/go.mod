@@ -2,6 +2,18 @@ module payments
 
 go 1.27
 
-require quorate v0.5.0
+require (
+	google.golang.org/grpc v1.86.0
+	google.golang.org/protobuf v1.36.12
+	quorate v0.5.0
+)
+
+require (
+	github.com/zeebo/xxh3 v1.2.1 // indirect
+	golang.org/x/net v0.60.0 // indirect
+	golang.org/x/sys v0.48.0 // indirect
+	golang.org/x/text v0.42.0 // indirect
+	google.golang.org/genproto/googleapis/rpc v0.0.0-20260921155816-b14227669459 // indirect
+)
 
 replace quorate => ../../../clients/go

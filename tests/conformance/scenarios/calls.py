@@ -30,7 +30,7 @@ class Echo(BaseHTTPRequestHandler):
 class Backend:
     """An instance whose gRPC server is a member of its own. Both its servers respond with the address of that one."""
 
-    def __init__(self, world, number, host="127.0.0.1", **fields):
+    def __init__(self, world, number, host="127.0.0.1", service="backend", **fields):
         self.id = f"backend-{number}"
         port = 9000 + number
         listen = "[::1]" if host == "::1" else "127.0.0.1"
@@ -45,7 +45,7 @@ class Backend:
         threading.Thread(target=self.http.serve_forever, args=[0.05], daemon=True).start()
         ports = {"grpc": port, "http": port + 200}
         endpoints = [{"address": host, "port": port, "protocol": protocol} for protocol, port in ports.items()]
-        world.add_instance("backend", self.id, endpoints=endpoints, **fields)
+        world.add_instance(service, self.id, endpoints=endpoints, **fields)
 
     def kill(self):
         self.grpc.kill()

@@ -6187,14 +6187,14 @@ pub struct ListXdsClientsResponse {
     pub header: ::core::option::Option<super::super::registry::v1::ResponseHeader>,
     /// The streams, the oldest first.
     #[prost(message, repeated, tag = "2")]
-    pub clients: ::prost::alloc::vec::Vec<XdsClient>,
+    pub clients: ::prost::alloc::vec::Vec<XdsClientStatus>,
     /// Requests the next page; empty on the last one.
     #[prost(string, tag = "3")]
     pub next_page_token: ::prost::alloc::string::String,
 }
 /// An xDS stream. Envoy has one, and a gRPC client one for each target. Texts of the client are cut to 256 bytes.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct XdsClient {
+pub struct XdsClientStatus {
     /// `node.id` in the bootstrap file of the client.
     #[prost(string, tag = "1")]
     pub node_id: ::prost::alloc::string::String,
