@@ -40,4 +40,23 @@
       </plugin>
     </plugins>
   </build>
+
+  <profiles>
+    <!-- Only lists the formatter and the linter, which also check the Java files outside these modules. -->
+    <profile>
+      <id>lint</id>
+      <dependencies>
+        <dependency>
+          <groupId>com.palantir.javaformat</groupId>
+          <artifactId>palantir-java-format</artifactId>
+          <version>2.103.0</version>
+        </dependency>
+        <dependency>
+          <groupId>com.puppycrawl.tools</groupId>
+          <artifactId>checkstyle</artifactId>
+          <version>14.4.0</version>
+        </dependency>
+      </dependencies>
+    </profile>
+  </profiles>
 </project>

@@ -41,7 +41,14 @@ def command_of(language):
     directory = project(language)
     return {
         "go": [directory / "driver"],
-        "java": ["java", *QUICK_START, "-Dstdout.encoding=UTF-8", "--class-path", f"{directory}:{directory}/lib/*", "Driver"],
+        "java": [
+            "java",
+            *QUICK_START,
+            "-Dstdout.encoding=UTF-8",
+            "--class-path",
+            f"{directory}:{directory}/lib/*",
+            "Driver",
+        ],
         "node": ["node", directory / "driver.mjs"],
         "python": ["python3", directory / "driver.py"],
         "rust": [Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"), "debug/examples/conformance-driver")],

@@ -100,9 +100,10 @@ class World:
         for number in MEMBERS:
             self.start(number)
         self.wait_ready()
-        self.admin("role", "set", "app", "register default/*", "operate default/*", "key-write default/*")
+        self.admin("role", "set", "app", "register default/*", "key-write default/*")
+        self.admin("role", "set", "observer", "register default/*", "key-write default/*", "cluster-read")
         self.create_credentials(self.credentials)
-        self.admin("token", "create", "--role", "app", "--credentials", self.directory / "observer.json")
+        self.admin("token", "create", "--role", "observer", "--credentials", self.directory / "observer.json")
         self.observer = Quorate(credentials=str(self.directory / "observer.json"), timeout=20 * PATIENCE)
 
     def create_credentials(self, path, *options, members=(1,)):
@@ -119,7 +120,9 @@ class World:
         peers = ["--peers", ",".join(self.address(peer, 7400) for peer in MEMBERS)]
         command = [BINARY, "server", "--secret-file", self.secret, "--data-dir", self.directory / f"data-{number}"]
         command += ["--listen-client", self.address(number), "--listen-peer", self.address(number, 7400)]
-        self.members[number] = self.spawn(f"member-{number}", [*command, *(options or peers)], group=FIRST_GROUP + number)
+        self.members[number] = self.spawn(
+            f"member-{number}", [*command, *(options or peers)], group=FIRST_GROUP + number
+        )
 
     def kill(self, *numbers):
         for number in numbers:
@@ -147,7 +150,9 @@ class World:
             eventually(lambda command=command: self.run(*command, check=False).returncode, 0, 60)
 
     def run(self, *arguments, check=True):
-        result = subprocess.run([BINARY, *arguments], env=self._environment, capture_output=True, text=True, check=False)
+        result = subprocess.run(
+            [BINARY, *arguments], env=self._environment, capture_output=True, text=True, check=False
+        )
         assert not (check and result.returncode), f"{arguments}: {result.stdout}{result.stderr}"
         return result
 

@@ -70,7 +70,9 @@ function readAccess(settings: Settings): Access {
   const listed = file?.endpoints.join(",") ?? "";
   const needsTls = Boolean(settings.tls || settings.caFile || settings.certFile || file?.ca || /https:/i.test(listed));
   const { endpoints, usesTls } = parseEndpoints(settings.endpoints || listed || DEV_ENDPOINTS, needsTls);
-  return usesTls ? { endpoints, token, tls: readTls(settings, file), serverName: file?.server_name } : { endpoints, token };
+  return usesTls
+    ? { endpoints, token, tls: readTls(settings, file), serverName: file?.server_name }
+    : { endpoints, token };
 }
 
 function readCredentials(path: string): CredentialsFile {

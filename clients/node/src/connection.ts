@@ -1,4 +1,5 @@
-import { createSecureContext } from "node:tls";
+import { isIP } from "node:net";
+import { checkServerIdentity, createSecureContext } from "node:tls";
 import {
   create,
   type DescMessage,
@@ -8,7 +9,7 @@ import {
   type MessageShape,
   toBinary,
 } from "@bufbuild/protobuf";
-import { Client, type ClientDuplexStream, credentials, type Metadata } from "@grpc/grpc-js";
+import { Client, type ClientDuplexStream, credentials, type Metadata, type VerifyOptions } from "@grpc/grpc-js";
 import type { Access } from "./access.js";
 import { fromStatus, invalid, messageOf } from "./errors.js";
 
@@ -26,7 +27,11 @@ export class Connection {
 
   constructor(address: string, { tls, serverName }: Access) {
     this.address = address;
-    const transport = tls ? credentials.createFromSecureContext(createSecureContext(tls)) : credentials.createInsecure();
+    const name = serverName || hostOf(address);
+    const verify: VerifyOptions = { checkServerIdentity: (_, certificate) => checkServerIdentity(name, certificate) };
+    const transport = tls
+      ? credentials.createFromSecureContext(createSecureContext(tls), verify)
+      : credentials.createInsecure();
     this.#client = new Client(`dns:${address}`, transport, {
       // A shared pool would keep the connection open, and with it the back-off after a failure.
       "grpc.use_local_subchannel_pool": 1,
@@ -34,7 +39,8 @@ export class Connection {
       "grpc.enable_http_proxy": 0,
       "grpc.enable_channelz": 0,
       "grpc.enable_retries": 0,
-      ...(serverName && { "grpc.ssl_target_name_override": serverName, "grpc.default_authority": serverName }),
+      // gRPC would send an IP address as the name of the server, which Node.js refuses.
+      "grpc.ssl_target_name_override": isIP(name) ? "" : name,
     });
   }
 
@@ -84,6 +90,11 @@ export class Connection {
     }
     this.#client.close();
   }
+}
+
+/** Returns the host of `HOST:PORT`, without brackets. */
+export function hostOf(address: string): string {
+  return address.replaceAll(/[[\]]|:\d+$/g, "");
 }
 
 function pathOf(method: DescMethod): string {

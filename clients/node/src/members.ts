@@ -5,7 +5,7 @@ import { setTimeout } from "node:timers/promises";
 import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
 import { Metadata } from "@grpc/grpc-js";
 import { AccessSource } from "./access.js";
-import { Connection, type Method } from "./connection.js";
+import { Connection, hostOf, type Method } from "./connection.js";
 import { closed, finalError, invalid, isTemporary, needsOtherMember, QuorateError } from "./errors.js";
 import { Cluster } from "./gen/quorate/cluster/v1/cluster_pb.js";
 import type { Settings } from "./options.js";
@@ -143,9 +143,8 @@ export class Members {
 
 /** Returns the local address of the route to `HOST:PORT`. Sends no packet. */
 async function routeTo(address: string): Promise<string | undefined> {
-  const separator = address.lastIndexOf(":");
   await using socket = createSocket(address.startsWith("[") ? "udp6" : "udp4");
-  socket.connect(Number(address.slice(separator + 1)), address.slice(0, separator).replaceAll(/[[\]]/g, ""));
+  socket.connect(Number(address.split(":").at(-1)), hostOf(address));
   return await once(socket, "connect").then(
     () => socket.address().address,
     () => undefined,

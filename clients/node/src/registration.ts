@@ -204,7 +204,9 @@ export class Registration implements AsyncDisposable {
   }
 
   #warn(problem: string, error: unknown): void {
-    this.#members.settings.logger.warn(`quorate: the instance of ${this.#spec.service} ${problem}: ${messageOf(error)}`);
+    this.#members.settings.logger.warn(
+      `quorate: the instance of ${this.#spec.service} ${problem}: ${messageOf(error)}`,
+    );
   }
 }
 

@@ -68,18 +68,24 @@ final class Driver {
             case "list" -> watch(words[1]).instances().stream().map(Instance::getId);
             case "age" -> watch(words[1]).age().stream().map(age -> age.toMillis() / 1000.0);
             case "pick" -> repeat(words[2], () -> watch(words[1]).pick().getId());
-            case "hash" -> Arrays.stream(words).skip(2).map(key -> watch(words[1]).pickHash(key).getId());
+            case "hash" ->
+                Arrays.stream(words)
+                        .skip(2)
+                        .map(key -> watch(words[1]).pickHash(key).getId());
             case "time" -> Stream.of(timePicks(watch(words[1]), words[2].equals("hash")));
             case "grpc" -> repeat(words[2], () -> callGrpc(words[1]));
             case "http" -> repeat(words[2], () -> callHttp(words[1]));
-            case "get" -> client.keys().get(words[1]).stream().map(entry -> entry.getValue().toStringUtf8());
+            case "get" ->
+                client.keys().get(words[1]).stream()
+                        .map(entry -> entry.getValue().toStringUtf8());
             case "put" -> {
                 long condition = words.length > 3 ? Long.parseLong(words[3]) : Keys.ALWAYS;
                 yield Stream.of(client.keys().put(words[1], words[2].getBytes(UTF_8), condition));
             }
             case "keys" -> {
                 keyWatch = keyWatch == null ? client.keys().watch("watched/") : keyWatch;
-                yield keyWatch.entries().values().stream().map(key -> key.getKey() + "=" + key.getValue().toStringUtf8());
+                yield keyWatch.entries().values().stream()
+                        .map(key -> key.getKey() + "=" + key.getValue().toStringUtf8());
             }
             default -> {
                 change(words);
@@ -90,10 +96,11 @@ final class Driver {
 
     private void change(String[] words) {
         switch (words[0]) {
-            case "register" -> registration = client.register(new Spec(words[1], Integer.parseInt(words[3]))
-                    .address(words[2].equals("-") ? "" : words[2])
-                    .ttl(Duration.ofMillis(Long.parseLong(words[4])))
-                    .background(System.getenv("BACKGROUND") != null));
+            case "register" ->
+                registration = client.register(new Spec(words[1], Integer.parseInt(words[3]))
+                        .address(words[2].equals("-") ? "" : words[2])
+                        .ttl(Duration.ofMillis(Long.parseLong(words[4])))
+                        .background(System.getenv("BACKGROUND") != null));
             case "deregister" -> registration.close();
             case "delete" -> client.keys().delete(words[1], Keys.ALWAYS);
             default -> throw new IllegalArgumentException("unknown command");
@@ -120,7 +127,9 @@ final class Driver {
 
     private String callGrpc(String target) {
         ManagedChannel channel = channels.computeIfAbsent(
-                target, name -> Grpc.newChannelBuilder(name, InsecureChannelCredentials.create()).build());
+                target,
+                name -> Grpc.newChannelBuilder(name, InsecureChannelCredentials.create())
+                        .build());
         return ClusterGrpc.newBlockingStub(channel)
                 .status(StatusRequest.getDefaultInstance())
                 .getMembers(0)
@@ -129,9 +138,14 @@ final class Driver {
 
     private String callHttp(String service) {
         OkHttpClient caller = callers.computeIfAbsent(
-                service, name -> new OkHttpClient.Builder().addInterceptor(new ServiceInterceptor(watch(name))).build());
+                service,
+                name -> new OkHttpClient.Builder()
+                        .addInterceptor(new ServiceInterceptor(watch(name)))
+                        .build());
         Request.Builder request = new Request.Builder().url("http://" + service + "/echo?x=1");
-        try (Response response = caller.newCall(request.post(RequestBody.create("hello", null)).build()).execute()) {
+        try (Response response = caller.newCall(
+                        request.post(RequestBody.create("hello", null)).build())
+                .execute()) {
             return response.body().string();
         } catch (IOException error) {
             throw new UncheckedIOException(error);

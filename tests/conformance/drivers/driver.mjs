@@ -43,7 +43,9 @@ const commands = {
     return [((performance.now() - started) * 1e6) / count];
   },
   get: async (key) => [await client.keys.get(key)].filter(Boolean).map(text),
-  put: async (key, value, revision) => [await client.keys.put(key, value, { ifRevision: revision && BigInt(revision) })],
+  put: async (key, value, revision) => [
+    await client.keys.put(key, value, { ifRevision: revision && BigInt(revision) }),
+  ],
   delete: (key) => client.keys.delete(key),
   async keys() {
     keyWatch ??= client.keys.watch("watched/");

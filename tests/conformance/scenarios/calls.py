@@ -35,7 +35,15 @@ class Backend:
         port = 9000 + number
         listen = "[::1]" if host == "::1" else "127.0.0.1"
         self.name = f"{listen}:{port}"
-        command = [BINARY, "server", "--memory", "--listen-client", self.name, "--listen-peer", f"{listen}:{port + 100}"]
+        command = [
+            BINARY,
+            "server",
+            "--memory",
+            "--listen-client",
+            self.name,
+            "--listen-peer",
+            f"{listen}:{port + 100}",
+        ]
         self.grpc = world.spawn(self.id, [*command, "--bootstrap"], pipes=subprocess.DEVNULL)
         eventually(lambda: world.run("--endpoints", self.name, "status", "--ready", check=False).returncode, 0)
         family = socket.AF_INET6 if host == "::1" else socket.AF_INET

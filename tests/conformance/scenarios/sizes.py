@@ -65,8 +65,10 @@ def idle_program_with_fifty_watches_has_one_connection(world):
         register_many(world, f"size-{size}", range(size))
         all_return(drivers, f"list size-{size}", [f"i-{number}" for number in range(size)], seconds=60)
         for driver in drivers:
-            times = {kind: min(float(*driver("time", f"size-{size}", kind)) for _ in "ab") for kind in ("weighted", "hash")}
-            print(f"COUNT: {driver.language} picks from {size}: {times['weighted']:.0f} ns, by hash {times['hash']:.0f} ns")
+            for kind in ("weighted", "hash"):
+                # The first run warms the compiler up.
+                nanoseconds = min(float(*driver("time", f"size-{size}", kind)) for _ in range(2))
+                print(f"COUNT: {driver.language} needs {nanoseconds:.0f} ns for a {kind} pick from {size} instances")
 
 
 def processor_seconds(pid):

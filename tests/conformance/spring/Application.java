@@ -42,13 +42,22 @@ public class Application {
 
         @GetMapping("/rest")
         String callBlocking() {
-            return rest.getObject().build().get().uri("http://stock/property/server.port").retrieve().body(String.class);
+            return rest.getObject()
+                    .build()
+                    .get()
+                    .uri("http://stock/property/server.port")
+                    .retrieve()
+                    .body(String.class);
         }
 
         @GetMapping("/web")
         String callReactive() {
             WebClient client = web.getObject().build();
-            return client.get().uri("http://stock/property/server.port").retrieve().bodyToMono(String.class).block();
+            return client.get()
+                    .uri("http://stock/property/server.port")
+                    .retrieve()
+                    .bodyToMono(String.class)
+                    .block();
         }
     }
 }

@@ -32,7 +32,10 @@ record Access(List<String> endpoints, String token, ChannelCredentials transport
             "(?:(https?)://)?(\\[[\\da-f:.]+]|(?!\\d+(?::|$))(?:[\\w-]{1,63}\\.)*[\\w-]{1,63}\\.?)(?::(\\d{1,5}))?/?");
 
     private record CredentialsFile(
-            List<String> endpoints, String token, String ca, @SerializedName("server_name") String serverName) {}
+            List<String> endpoints,
+            String token,
+            String ca,
+            @SerializedName("server_name") String serverName) {}
 
     boolean usesTls() {
         return transport instanceof TlsChannelCredentials;
@@ -109,7 +112,8 @@ record Access(List<String> endpoints, String token, ChannelCredentials transport
     private static List<String> parseEndpoints(String text, Set<String> schemes) {
         String help = "endpoints: give addresses, such as \"10.0.0.1:7300,10.0.0.2:7300\"";
         List<String> addresses = new ArrayList<>();
-        for (String word : text.toLowerCase(Locale.ROOT).replace(',', ' ').strip().split("\\s+")) {
+        for (String word :
+                text.toLowerCase(Locale.ROOT).replace(',', ' ').strip().split("\\s+")) {
             Matcher parts = ENDPOINT.matcher(word.matches("[\\da-f]*(:[\\da-f.]*){2,}") ? "[" + word + "]" : word);
             require(parts.matches(), help);
             int port = Integer.parseInt(firstOf(parts.group(3), "7300"));

@@ -29,7 +29,9 @@ final class InstanceList {
                 .filter(instance -> instance.getWeight() > 0
                         && !NO_TRAFFIC.contains(instance.getEndpoints(0).getProtocol()))
                 .toList();
-        ids = callable.stream().map(instance -> instance.getId().getBytes(UTF_8)).toArray(byte[][]::new);
+        ids = callable.stream()
+                .map(instance -> instance.getId().getBytes(UTF_8))
+                .toArray(byte[][]::new);
         List<Instance> nearest = within(options.preferZone, Instance::getZone);
         if (nearest.isEmpty()) {
             nearest = within(options.preferRegion, Instance::getRegion);
@@ -38,7 +40,8 @@ final class InstanceList {
     }
 
     InstanceList without(Instance instance) {
-        return new InstanceList(callable.stream().filter(other -> other != instance).toList(), options);
+        return new InstanceList(
+                callable.stream().filter(other -> other != instance).toList(), options);
     }
 
     /**

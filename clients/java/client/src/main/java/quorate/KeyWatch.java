@@ -85,9 +85,11 @@ public final class KeyWatch implements AutoCloseable {
             } else if (response.hasProgress()) {
                 replica.progress(response.getProgress(), member);
             } else if (response.hasReset() && stage(response.getReset())) {
-                replica.reset(response.getReset().getEpoch(), response.getReset().getRevision(), member);
+                replica.reset(
+                        response.getReset().getEpoch(), response.getReset().getRevision(), member);
             } else if (response.hasBatch() && stage(response.getBatch())) {
-                replica.commit(response.getBatch().getEpoch(), response.getBatch().getRevision());
+                replica.commit(
+                        response.getBatch().getEpoch(), response.getBatch().getRevision());
             }
         }
 
@@ -96,13 +98,15 @@ public final class KeyWatch implements AutoCloseable {
             if (part.getPart() == 0) {
                 replica.staged.clear();
             }
-            part.getEntriesList().forEach(entry -> replica.staged.put(entry.getKey(), entry.getDeleted() ? null : entry));
+            part.getEntriesList()
+                    .forEach(entry -> replica.staged.put(entry.getKey(), entry.getDeleted() ? null : entry));
             return !part.getMore();
         }
 
         @Override
         boolean respond(Consumer<WatchKeysRequest> send) {
-            replica.flush(revision -> send.accept(WatchKeysRequest.newBuilder().setAcknowledge(revision).build()));
+            replica.flush(revision -> send.accept(
+                    WatchKeysRequest.newBuilder().setAcknowledge(revision).build()));
             return true;
         }
 

@@ -47,9 +47,11 @@ public final class Keys {
 
     /** Returns a key, with all writes that have completed before. */
     public Optional<KeyEntry> get(String key) {
-        GetKeyRequest.Builder request = GetKeyRequest.newBuilder().setNamespace(namespace).setKey(key);
+        GetKeyRequest.Builder request =
+                GetKeyRequest.newBuilder().setNamespace(namespace).setKey(key);
         try {
-            return Optional.of(members.call(KeysGrpc.getGetKeyMethod(), request.build()).getEntry());
+            return Optional.of(
+                    members.call(KeysGrpc.getGetKeyMethod(), request.build()).getEntry());
         } catch (QuorateException error) {
             if (error.is("NOT_FOUND")) {
                 return Optional.empty();
@@ -70,7 +72,8 @@ public final class Keys {
 
     /** Deletes a key, which need not exist. */
     public void delete(String key, long ifRevision) {
-        DeleteKeyRequest.Builder delete = DeleteKeyRequest.newBuilder().setNamespace(namespace).setKey(key);
+        DeleteKeyRequest.Builder delete =
+                DeleteKeyRequest.newBuilder().setNamespace(namespace).setKey(key);
         if (ifRevision != ALWAYS) {
             delete.setIfRevision(ifRevision);
         }
@@ -110,7 +113,8 @@ public final class Keys {
             GrantStrictLeaseRequest.Builder grant = GrantStrictLeaseRequest.newBuilder()
                     .setIncarnation(Members.randomId())
                     .setTtlMs(LEASE_REUSE_MS + members.options.timeout.toMillis());
-            long lease = members.call(LocksGrpc.getGrantStrictLeaseMethod(), grant.build()).getLeaseId();
+            long lease = members.call(LocksGrpc.getGrantStrictLeaseMethod(), grant.build())
+                    .getLeaseId();
             requestKey.clear().setLeaseId(lease);
             leaseUsableUntil = startedAt + LEASE_REUSE_MS;
         }

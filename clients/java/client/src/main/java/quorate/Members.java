@@ -2,6 +2,7 @@ package quorate;
 
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
+import com.google.common.net.InetAddresses;
 import io.grpc.CallOptions;
 import io.grpc.CompositeChannelCredentials;
 import io.grpc.Context;
@@ -51,6 +52,7 @@ final class Members {
         source = new AccessSource(options);
         List<String> endpoints = source.current().endpoints();
         current = dial(endpoints.get(ThreadLocalRandom.current().nextInt(endpoints.size())));
+        warmUp();
         if (options.discovery) {
             background("discovery", this::discover);
         }
@@ -90,7 +92,8 @@ final class Members {
         long deadline = now() + totalMs;
         for (int failures = 0; closed.getCount() > 0; failures++) {
             Connection connection = current;
-            CallOptions limit = CallOptions.DEFAULT.withDeadlineAfter(Math.min(attemptMs, deadline - now()), MILLISECONDS);
+            CallOptions limit =
+                    CallOptions.DEFAULT.withDeadlineAfter(Math.min(attemptMs, deadline - now()), MILLISECONDS);
             // The deadline of a call that this thread serves is no failure of the member.
             Context outer = Context.ROOT.attach();
             try {
@@ -129,7 +132,18 @@ final class Members {
             }
         }
         Options.require(found != null, "address: this host has no route to a member; give the address of the instance");
-        return found.getHostAddress().replaceFirst("%.*", "");
+        return InetAddresses.toAddrString(found).replaceFirst("%.*", "");
+    }
+
+    /** Sends one request with the whole timeout. With little processor time, loading gRPC outlasts a usual attempt. */
+    private void warmUp() {
+        try {
+            ClusterGrpc.newBlockingStub(current.channel)
+                    .withDeadlineAfter(options.timeout.toMillis(), MILLISECONDS)
+                    .status(StatusRequest.getDefaultInstance());
+        } catch (StatusRuntimeException error) {
+            report(current, QuorateException.of(error.getStatus(), error.getTrailers()));
+        }
     }
 
     private Connection dial(String address) {

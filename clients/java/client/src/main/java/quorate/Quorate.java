@@ -33,7 +33,7 @@ public final class Quorate implements AutoCloseable {
         return connect(new Options());
     }
 
-    /** Checks the options and returns a client, which connects in the background. */
+    /** Checks the options, and returns a client after one attempt to connect. A failure of that is no error. */
     public static Quorate connect(Options options) {
         return new Quorate(options.complete());
     }

@@ -1,5 +1,6 @@
 package quorate;
 
+import com.google.common.base.Throwables;
 import io.grpc.Metadata;
 import io.grpc.Status;
 import java.util.Objects;
@@ -45,14 +46,13 @@ public final class QuorateException extends RuntimeException {
 
     /** Converts the result of a gRPC call. Without a reason, it comes from the connection or from a proxy. */
     static QuorateException of(Status status, Metadata trailers) {
-        String fallback =
-                switch (status.getCode()) {
-                    case UNAUTHENTICATED, PERMISSION_DENIED -> status.getCode().name();
-                    case OUT_OF_RANGE -> "REQUEST_TOO_LARGE";
-                    default -> "UNAVAILABLE";
-                };
+        String fallback = switch (status.getCode()) {
+            case UNAUTHENTICATED, PERMISSION_DENIED -> status.getCode().name();
+            case OUT_OF_RANGE -> "REQUEST_TOO_LARGE";
+            default -> "UNAVAILABLE";
+        };
         String reason = Objects.requireNonNullElse(trailers == null ? null : trailers.get(REASON), fallback);
-        String cause = status.getCause() == null ? "" : ": " + status.getCause().getMessage();
+        String cause = status.getCause() == null ? "" : ": " + Throwables.getRootCause(status.getCause());
         return new QuorateException(reason, Objects.toString(status.getDescription(), reason) + cause);
     }
 

@@ -35,9 +35,7 @@ public final class Registration implements AutoCloseable {
     Registration(Members members, Spec spec, Consumer<Registration> onClose) {
         this.members = members;
         this.onClose = onClose;
-        request = spec.request
-                .build()
-                .toBuilder()
+        request = spec.request.build().toBuilder()
                 .setNamespace(members.options.namespace)
                 .setOwner(Options.firstOf(spec.request.getOwner(), members.hostName))
                 .setIncarnation(Members.randomId())

@@ -41,7 +41,8 @@ public final class ServiceInterceptor implements Interceptor {
         for (int attempt = 1; ; attempt++) {
             Instance instance = list.preferred.pick();
             Endpoint endpoint = Service.endpointOf(instance, url.scheme());
-            HttpUrl.Builder direct = url.newBuilder().host(endpoint.getAddress()).port(endpoint.getPort());
+            HttpUrl.Builder direct =
+                    url.newBuilder().host(endpoint.getAddress()).port(endpoint.getPort());
             try {
                 return chain.proceed(request.newBuilder().url(direct.build()).build());
             } catch (ConnectException | NoRouteToHostException | UnknownHostException error) {

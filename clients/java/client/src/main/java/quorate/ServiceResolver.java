@@ -38,7 +38,8 @@ final class ServiceResolver extends NameResolver {
         Options.require(path.matches() && target.getAuthority() == null, HELP);
         service = path.group(2);
         filter.namespace(path.group(1));
-        for (String parameter : target.getQuery() == null ? new String[0] : target.getQuery().split("&")) {
+        for (String parameter :
+                target.getQuery() == null ? new String[0] : target.getQuery().split("&")) {
             String[] pair = parameter.split("=", 2);
             switch (pair.length == 2 ? pair[0] : "") {
                 case "version" -> filter.version(pair[1]);
@@ -72,7 +73,8 @@ final class ServiceResolver extends NameResolver {
         });
         replica.getAsync().whenComplete((list, error) -> {
             if (error != null) {
-                listener.onError(Status.UNAVAILABLE.withDescription(error.getCause().getMessage()));
+                listener.onError(
+                        Status.UNAVAILABLE.withDescription(error.getCause().getMessage()));
             }
         });
     }
@@ -97,7 +99,9 @@ final class ServiceResolver extends NameResolver {
         Map<String, ?> config = Map.of("loadBalancingConfig", List.of(Map.of(WeightedBalancer.POLICY, Map.of())));
         return ResolutionResult.newBuilder()
                 .setAddressesOrError(StatusOr.fromValue(addresses))
-                .setAttributes(Attributes.newBuilder().set(WeightedBalancer.TARGET, target).build())
+                .setAttributes(Attributes.newBuilder()
+                        .set(WeightedBalancer.TARGET, target)
+                        .build())
                 .setServiceConfig(channel.getServiceConfigParser().parseServiceConfig(config))
                 .build();
     }
@@ -115,7 +119,9 @@ final class ServiceResolver extends NameResolver {
 
         @Override
         public NameResolver newNameResolver(URI target, Args channel) {
-            return getDefaultScheme().equals(target.getScheme()) ? new ServiceResolver(services, target, channel) : null;
+            return getDefaultScheme().equals(target.getScheme())
+                    ? new ServiceResolver(services, target, channel)
+                    : null;
         }
 
         @Override

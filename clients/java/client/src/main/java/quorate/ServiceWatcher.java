@@ -131,7 +131,9 @@ final class ServiceWatcher extends WatchStream<WatchRequest, WatchResponse> {
             return;
         }
         subscription.replica.flush(revision -> send.accept(WatchRequest.newBuilder()
-                .setAcknowledge(WatchRequest.Acknowledge.newBuilder().setSubscriptionId(id).setRevision(revision))));
+                .setAcknowledge(WatchRequest.Acknowledge.newBuilder()
+                        .setSubscriptionId(id)
+                        .setRevision(revision))));
         if (!subscription.isOpen && Members.now() >= subscription.retryAt) {
             subscription.isOpen = true;
             if (subscription.replica.position != null) {

@@ -66,7 +66,8 @@ final class WeightedBalancer extends LoadBalancer {
     }
 
     private void updatePicker() {
-        List<Child> ready = children.values().stream().filter(child -> child.state == READY).toList();
+        List<Child> ready =
+                children.values().stream().filter(child -> child.state == READY).toList();
         if (!ready.isEmpty()) {
             Weighted<Child> weighted = new Weighted<>(ready, child -> target.weights.get(child.address));
             helper.updateBalancingState(READY, new SubchannelPicker() {
@@ -124,8 +125,9 @@ final class WeightedBalancer extends LoadBalancer {
             if (subchannel != null && !isRemoved) {
                 subchannel.updateAddresses(addresses);
             } else if (!isRemoved) {
-                subchannel = helper.createSubchannel(
-                        CreateSubchannelArgs.newBuilder().setAddresses(addresses).build());
+                subchannel = helper.createSubchannel(CreateSubchannelArgs.newBuilder()
+                        .setAddresses(addresses)
+                        .build());
                 subchannel.start(this::update);
                 subchannel.requestConnection();
             }

@@ -30,7 +30,8 @@ public class Orders {
     /** Takes the client, because the target of the channel needs an open one. */
     Orders(Quorate registry) {
         payments = PaymentsGrpc.newBlockingStub(
-                Grpc.newChannelBuilder("quorate:///payments", InsecureChannelCredentials.create()).build());
+                Grpc.newChannelBuilder("quorate:///payments", InsecureChannelCredentials.create())
+                        .build());
     }
 
     /** Runs until SIGTERM. */

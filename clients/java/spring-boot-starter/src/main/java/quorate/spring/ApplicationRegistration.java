@@ -1,5 +1,6 @@
 package quorate.spring;
 
+import java.util.Map;
 import org.springframework.boot.context.event.ApplicationReadyEvent;
 import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.context.ApplicationContext;
@@ -26,19 +27,22 @@ final class ApplicationRegistration {
     @EventListener
     synchronized void register(ApplicationReadyEvent event) {
         Environment environment = context.getEnvironment();
-        QuorateProperties.Instance instance = QuorateProperties.bind(Binder.get(environment)).instance();
+        QuorateProperties.Instance instance =
+                QuorateProperties.bind(Binder.get(environment)).instance();
         // The server sets this property when it listens. Its event is in another package in Spring Boot 4.
-        Integer port = instance.port() != null ? instance.port() : environment.getProperty("local.server.port", Integer.class);
+        Integer port =
+                instance.port() != null ? instance.port() : environment.getProperty("local.server.port", Integer.class);
         if (event.getApplicationContext() != context || !instance.register() || port == null) {
             return;
         }
-        String name = instance.service() != null ? instance.service() : environment.getProperty("spring.application.name");
+        String name =
+                instance.service() != null ? instance.service() : environment.getProperty("spring.application.name");
         if (!StringUtils.hasText(name)) {
             throw new IllegalStateException(
                     "set spring.application.name to the name of the service, or quorate.instance.register to false");
         }
         boolean hasTls = environment.getProperty("server.ssl.enabled", Boolean.class, true)
-                && Binder.get(environment).bind("server.ssl", java.util.Map.class).isBound();
+                && Binder.get(environment).bind("server.ssl", Map.class).isBound();
         registration = client.register(instance.spec(name, port).protocol(hasTls ? "https" : "http"));
     }
 

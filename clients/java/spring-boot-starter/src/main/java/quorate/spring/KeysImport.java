@@ -64,7 +64,9 @@ public final class KeysImport
         List<String> prefixes = new ArrayList<>();
         String given = location.getNonPrefixedValue(SCHEME);
         if (given.isEmpty()) {
-            String name = context.getBinder().bind("spring.application.name", String.class).orElse("application");
+            String name = context.getBinder()
+                    .bind("spring.application.name", String.class)
+                    .orElse("application");
             for (String folder : List.of("config/application", "config/" + name)) {
                 prefixes.add(folder + "/");
                 profiles.getAccepted().forEach(profile -> prefixes.add(folder + "," + profile + "/"));

@@ -64,7 +64,8 @@ record WatchedLoadBalancer(String name, Service service) implements ReactorServi
                 public Flux<List<ServiceInstance>> get() {
                     return Mono.fromSupplier(balancer.service::instances)
                             .subscribeOn(Schedulers.boundedElastic())
-                            .map(instances -> instances.stream().map(balancer::convert).toList())
+                            .map(instances ->
+                                    instances.stream().map(balancer::convert).toList())
                             .flux();
                 }
             };
