@@ -151,7 +151,8 @@ impl LastingFault {
         match self.kind {
             LastingKind::SlowDisks | LastingKind::LostProbes => Duration::from_secs(1),
             LastingKind::Firewall | LastingKind::Isolation => Duration::from_secs(5),
-            LastingKind::LargePackets => Duration::from_secs(10),
+            // From then on, a leader also hands over because it commits nothing, which would hide a broken test of links.
+            LastingKind::LargePackets => Duration::from_secs(8),
             LastingKind::CutLink | LastingKind::SlowDisk | LastingKind::HangingDisk => Duration::from_secs(15),
             LastingKind::PacketLoss | LastingKind::SharedLoss => Duration::from_secs(30),
             LastingKind::SlowElection => 10 * self.sync_time(),

@@ -39,8 +39,8 @@ export class Connection {
       "grpc.enable_http_proxy": 0,
       "grpc.enable_channelz": 0,
       "grpc.enable_retries": 0,
-      // gRPC would send an IP address as the name of the server, which Node.js refuses.
-      "grpc.ssl_target_name_override": isIP(name) ? "" : name,
+      // gRPC would send an IP address as the name of the server, which Node.js refuses. `verify` checks the address.
+      "grpc.ssl_target_name_override": isIP(name) ? "member.invalid" : name,
     });
   }
 

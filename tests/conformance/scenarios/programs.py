@@ -100,7 +100,8 @@ def spring_boot(world, version):
         eventually(lambda: len(responses) > count + 20, True)
     assert (responses[0], responses[-1]) == (("8001", "8001"), ("8002", "8002"))
     assert len(world.observer.resolve("stock", any_state=True, linearizable=True)) == 1
-    assert " WARN " not in world.log("stock-8001") + world.log("shop-8000")
+    # The namespace has no network card, about which Netty warns.
+    assert not re.search(" WARN (?!.*MacAddressUtil)", world.log("stock-8001") + world.log("shop-8000"))
 
     # Without the permission, an application must not start with its defaults.
     world.admin("role", "set", "app", "register default/*")

@@ -53,7 +53,9 @@ public final class QuorateException extends RuntimeException {
         };
         String reason = Objects.requireNonNullElse(trailers == null ? null : trailers.get(REASON), fallback);
         String cause = status.getCause() == null ? "" : ": " + Throwables.getRootCause(status.getCause());
-        return new QuorateException(reason, Objects.toString(status.getDescription(), reason) + cause);
+        // Netty describes its pipeline in further lines.
+        return new QuorateException(
+                reason, Objects.toString(status.getDescription(), reason).split("\n", 2)[0] + cause);
     }
 
     /** Describes a bad setting. Hides a token that was given in place of another value. */
