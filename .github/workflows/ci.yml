@@ -51,12 +51,22 @@ jobs:
       - uses: actions/setup-node@v6
         with:
           node-version: 26
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: clients/go/go.mod
+          cache-dependency-path: clients/go/go.sum
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
       - uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
-      - name: Install Python
+      - name: Install Python and Maven
         run: |
+          micromamba create --yes --quiet --prefix /opt/maven --channel conda-forge --no-deps maven
+          echo /opt/maven/bin >>"$GITHUB_PATH"
           micromamba create --yes --quiet --prefix /opt/python --channel conda-forge "python=$(cat .python-version)"
           echo /opt/python/bin >>"$GITHUB_PATH"
       - uses: actions/cache@v4

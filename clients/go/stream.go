@@ -8,9 +8,9 @@ import (
 )
 
 const (
-	progressIntervalMs = 5_000
+	progressIntervalMs = 10_000
 	// silenceMax lets a client reach another member within the 15 seconds for which a drain waits for it.
-	silenceMax = 9 * time.Second
+	silenceMax = 12 * time.Second
 	// A member is outdated beyond stalenessMax. It gets outdatedSilenceMax, in which it can still send its last state.
 	stalenessMax       = 5 * time.Second
 	outdatedSilenceMax = 3 * time.Second

@@ -33,7 +33,7 @@ func newView[State any](client *Client) *view[State] {
 	return v
 }
 
-// Age returns the time since the cluster last confirmed the state, which it does every 5 seconds.
+// Age returns the time since the cluster last confirmed the state, which it does every 10 seconds.
 // It reports false if the cluster has never done so.
 func (v *view[State]) Age() (time.Duration, bool) {
 	if confirmedAt := v.confirmedAt.Load(); confirmedAt != nil {

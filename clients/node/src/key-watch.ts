@@ -42,7 +42,7 @@ export class KeyWatch implements AsyncDisposable {
     });
   }
 
-  /** The time since the cluster last confirmed the keys, which it does every 5 seconds; `Infinity` if it never has. */
+  /** The time since the cluster last confirmed the keys, which it does every 10 seconds; `Infinity` if it never has. */
   get ageMs(): number {
     return this.#replica.ageMs;
   }

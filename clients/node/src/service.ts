@@ -21,7 +21,7 @@ export class Service implements Disposable {
     this.#replica = watcher.add(name, filter);
   }
 
-  /** The time since the cluster last confirmed the list, which it does every 5 seconds; `Infinity` if it never has. */
+  /** The time since the cluster last confirmed the list, which it does every 10 seconds; `Infinity` if it never has. */
   get ageMs(): number {
     return this.#replica.ageMs;
   }

@@ -3,9 +3,9 @@ import type { Connection, Method } from "./connection.js";
 import { fromStatus, isTemporary, QuorateError } from "./errors.js";
 import { backoff, type Members, sleep } from "./members.js";
 
-export const PROGRESS_INTERVAL_MS = 5000n;
+export const PROGRESS_INTERVAL_MS = 10_000n;
 /** Lets a client reach another member within the 15 seconds for which a drain waits for it. */
-const SILENCE_MAX_MS = 9000;
+const SILENCE_MAX_MS = 12_000;
 /** A member is outdated beyond this staleness. */
 const STALENESS_MAX_MS = 5000;
 /** An outdated member can still send its last state in this time. */

@@ -171,7 +171,7 @@
 //! cache.ready().await?;
 //! let one = cache.pick(&Policy::Weighted);
 //!
-//! let greeter = GreeterClient::new(client.connect("quorate://greeter")?);
+//! let greeter = GreeterClient::new(client.connect("quorate:///greeter")?);
 //! # Ok(())
 //! # }
 //! ```

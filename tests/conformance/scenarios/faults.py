@@ -102,7 +102,7 @@ def outage_of_two_minutes(world):
     world.add_instance("web", "new")
     all_return(drivers + late, "list web", [*ids, "new"])
     eventually(lambda: len(world.registered("late")), len(late))
-    each(drivers, lambda driver: eventually(lambda: float(*driver("age", "web")) < 10, True))
+    each(drivers, lambda driver: eventually(lambda: float(*driver("age", "web")) < 15, True))
     assert lease_changes(world).items() >= leases.items()
 
 

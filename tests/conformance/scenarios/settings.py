@@ -1,6 +1,7 @@
 """Credentials, addresses and mistakes in the settings."""
 
 import json
+import re
 import time
 
 from driver import ALL, THIN, DriverError
@@ -67,7 +68,7 @@ def wrong_token_and_wrong_ca_are_named(world):
     ca = world.run("--secret-file", world.directory / "other", "secret", "ca").stdout
     world.credentials.write_text(json.dumps(json.loads(world.credentials.read_text()) | {"ca": ca}))
     for error in each(world.drivers(), lambda driver: driver.fails("get", "a")):
-        assert "cert" in error.message.lower(), error
+        assert re.search("cert|authority", error.message, re.IGNORECASE), error
 
 
 @scenario()

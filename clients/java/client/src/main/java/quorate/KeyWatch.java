@@ -35,7 +35,7 @@ public final class KeyWatch implements AutoCloseable {
         return replica.get();
     }
 
-    /** Returns the time since the cluster last confirmed the keys, which it does every 5 seconds, if it ever has. */
+    /** Returns the time since the cluster last confirmed the keys, which it does every 10 seconds, if it ever has. */
     public Optional<Duration> age() {
         return replica.age();
     }

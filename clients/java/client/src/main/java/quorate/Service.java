@@ -52,7 +52,7 @@ public final class Service implements AutoCloseable {
         return callable(replica.get()).pickByHash(key);
     }
 
-    /** Returns the time since the cluster last confirmed the list, which it does every 5 seconds, if it ever has. */
+    /** Returns the time since the cluster last confirmed the list, which it does every 10 seconds, if it ever has. */
     public Optional<Duration> age() {
         return replica.age();
     }

@@ -17,9 +17,9 @@ import java.util.function.Consumer;
 
 /** Keeps a watch open on one member after the other. A subclass has its protocol, and runs on one thread. */
 abstract class WatchStream<Q, R> {
-    static final long PROGRESS_INTERVAL_MS = 5000;
+    static final long PROGRESS_INTERVAL_MS = 10_000;
     /** Lets a client reach another member within the 15 seconds for which a drain waits for it. */
-    private static final long SILENCE_MAX_MS = 9000;
+    private static final long SILENCE_MAX_MS = 12_000;
     /** An outdated member can still send its last state in this time. */
     private static final long OUTDATED_SILENCE_MAX_MS = 3000;
     /** The number of messages that are applied together while the stream is behind. */
