@@ -19,13 +19,6 @@
       <groupId>org.springframework.cloud</groupId>
       <artifactId>spring-cloud-starter-loadbalancer</artifactId>
       <version>5.1.0</version>
-      <exclusions>
-        <!-- No call uses the cache. With this library, Spring Cloud warns about it. -->
-        <exclusion>
-          <groupId>com.stoyanr</groupId>
-          <artifactId>evictor</artifactId>
-        </exclusion>
-      </exclusions>
     </dependency>
   </dependencies>
 </project>

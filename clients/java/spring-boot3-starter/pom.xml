@@ -19,12 +19,6 @@
       <groupId>org.springframework.cloud</groupId>
       <artifactId>spring-cloud-starter-loadbalancer</artifactId>
       <version>4.3.0</version>
-      <exclusions>
-        <exclusion>
-          <groupId>com.stoyanr</groupId>
-          <artifactId>evictor</artifactId>
-        </exclusion>
-      </exclusions>
     </dependency>
   </dependencies>
 </project>
