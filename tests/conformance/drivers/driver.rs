@@ -141,7 +141,8 @@ impl Driver {
                     self.key_cache = Some(self.keys.cache("watched/".parse()?).await?);
                 }
                 let entries = self.key_cache.iter().flat_map(KeyCache::entries);
-                let pairs = entries.map(|entry| format!("{}={}", entry.key.name, String::from_utf8_lossy(&entry.value)));
+                let pairs =
+                    entries.map(|entry| format!("{}={}", entry.key.name, String::from_utf8_lossy(&entry.value)));
                 Ok(pairs.collect())
             }
             _ => Err("unknown command".into()),

@@ -104,7 +104,7 @@ def spring_boot(world, version):
     assert not re.search(" WARN (?!.*MacAddressUtil)", world.log("stock-8001") + world.log("shop-8000"))
 
     # Without the permission, an application must not start with its defaults.
-    world.admin("role", "set", "app", "register default/*")
+    world.admin("role", "set", "app", "register default/*", "key-read default/other/*")
     assert start("stock", 8003, imported).wait(120) == 1
     assert "key-read" in world.log("stock-8003")
 

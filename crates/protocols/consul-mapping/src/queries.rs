@@ -10,7 +10,7 @@ mod tests;
 use std::collections::BTreeMap;
 
 use quorate_model::{
-    InvalidValue, ServiceKey,
+    FeatureLevel, InvalidValue, ServiceKey,
     prepared_query::{QueryDefinition, QueryName, StoredQuery},
 };
 
@@ -25,6 +25,9 @@ const ENTRIES_MAX: usize = 64;
 /// The longest TTL in seconds (RFC 2181, section 8).
 const TTL_MAX: u32 = u32::MAX >> 1;
 
+/// The level from which all members can execute queries with `Near` or `NearestN`.
+const NEARNESS: FeatureLevel = FeatureLevel::new(5);
+
 /// A valid query or template.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Query {
@@ -34,6 +37,9 @@ pub struct Query {
     removes_empty_tags: bool,
     service: String,
     datacenters: Vec<String>,
+    /// The number of further origins for a failover.
+    nearest_count: usize,
+    near: String,
     only_passing: bool,
     tags: Vec<String>,
     node_meta: BTreeMap<String, String>,
@@ -50,7 +56,7 @@ pub enum QueryError {
     /// A value is wrong, or over a limit.
     #[error("Invalid prepared query: {0}")]
     Invalid(String),
-    /// It sets this option, such as `Service.Near`.
+    /// It sets this option, such as `Service.Connect`.
     #[error("Quorate does not support {option} in prepared queries: {advice}", option = .0, advice = advice(.0))]
     Unsupported(String),
 }
@@ -71,7 +77,7 @@ fn advice(option: &str) -> &'static str {
     match option {
         "Token" => "remove it, and let the tokens of the callers read the service",
         "Session" => "remove it, and delete the query when it is no longer needed",
-        "Service.Failover.NearestN" | "Service.Failover.Targets" => "list the origins in Service.Failover.Datacenters",
+        "Service.Failover.Targets" => "list the origins in Service.Failover.Datacenters",
         _ => "remove it",
     }
 }
@@ -122,6 +128,25 @@ impl Query {
     /// The datacenters for a failover, in order.
     pub fn datacenters(&self) -> &[String] {
         &self.datacenters
+    }
+
+    /// Whether it also fails over to origins that it does not list.
+    pub fn has_nearest(&self) -> bool {
+        self.nearest_count > 0
+    }
+
+    /// The node whose instances come first, or `_agent`.
+    pub fn near(&self) -> Option<&str> {
+        Some(self.near.as_str()).filter(|near| !near.is_empty())
+    }
+
+    /// The feature level that a cluster needs to store it.
+    pub fn required_level(&self) -> FeatureLevel {
+        if self.has_nearest() || self.near().is_some() {
+            NEARNESS
+        } else {
+            FeatureLevel::SERVED
+        }
     }
 
     /// Whether it has a filter on the metadata of nodes, which only external nodes and those of copies have.

@@ -228,8 +228,12 @@ impl Call {
 
     /// The node that comes first in lists.
     pub(crate) fn near(&self) -> Option<&str> {
-        let near = self.parameters.get("near")?;
-        Some(if near == "_agent" { &self.agent } else { near })
+        Some(self.node_of(self.parameters.get("near")?))
+    }
+
+    /// The node that a value of `near` names.
+    pub(crate) fn node_of<'a>(&'a self, near: &'a str) -> &'a str {
+        if near == "_agent" { &self.agent } else { near }
     }
 
     /// The JSON of a response.

@@ -74,8 +74,11 @@ pub(crate) async fn delete(call: Arc<Call>) -> Result<(), Refusal> {
 /// Uses a worker, because the validation compiles the regular expression.
 async fn parse_body(call: &Arc<Call>) -> Result<QueryDefinition, Refusal> {
     let worker = call.admitted.worker().await?;
-    let call = Arc::clone(call);
-    Ok(worker.run(move || queries::parse(call.body())?.to_stored()).await??)
+    let parsing = Arc::clone(call);
+    let query = worker.run(move || queries::parse(parsing.body())).await??;
+    let operator = call.registry().operator();
+    (operator.require_level(query.required_level(), call.admitted.next_step())).await?;
+    Ok(query.to_stored()?)
 }
 
 async fn change(call: &Call, definition: Option<QueryDefinition>) -> Result<(), Refusal> {
@@ -216,7 +219,7 @@ fn execute(call: &Call, view: &View, query: &Query, mut others: Json) -> Result<
     others["Datacenter"] = json!(**view.datacenter());
     others["Failovers"] = json!(selected.datacenters.len().saturating_sub(1));
 
-    sort(call, &mut selected.instances);
+    sort(call, query, &mut selected.instances);
     let unit = WeightUnit::of(&selected.instances);
     let found = selected.instances.iter().map(|instance| {
         let node = view.visible_node(&ServiceId::of(instance).node, [instance.key()]);
@@ -230,9 +233,9 @@ fn execute(call: &Call, view: &View, query: &Query, mut others: Json) -> Result<
 }
 
 /// Shuffles the instances. Many clients use only the first, so those with the weight 0 come last.
-fn sort(call: &Call, instances: &mut [ResolvedInstance]) {
+fn sort(call: &Call, query: &Query, instances: &mut [ResolvedInstance]) {
     instances.shuffle(&mut new_random(call));
-    let near = call.near();
+    let near = call.near().or(query.near().map(|near| call.node_of(near)));
     instances.sort_by_cached_key(|instance| {
         let is_far = near.is_some_and(|near| ServiceId::of(instance).node != near);
         (!instance.gets_traffic(), is_far)

@@ -37,7 +37,7 @@ async fn each_route_needs_a_rule_for_its_keys() {
     let (no_body, writes, reads) = (String::new, [403, 403, 403, 403, 200], [403, 403, 403, 200, 200]);
     for (method, path, body, expected) in [
         ("GET", "kv/app/lock".to_owned(), no_body(), reads),
-        ("GET", "kv/?recurse".to_owned(), no_body(), [403, 403, 404, 200, 200]),
+        ("GET", "kv/?recurse".to_owned(), no_body(), [403, 404, 404, 200, 200]),
         ("PUT", "txn".to_owned(), txn("get-tree", "app/"), reads),
         ("PUT", "txn".to_owned(), txn("get-tree", "app"), [403; 5]),
         ("PUT", "txn".to_owned(), txn("check-not-exists", "app/b"), reads),

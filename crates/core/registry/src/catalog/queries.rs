@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
 use quorate_model::{
-    AnyPermission, Consistency, Revision, ServiceAction,
+    AnyPermission, Consistency, FeatureLevel, Revision, ServiceAction,
     prepared_query::{QueryDefinition, QueryId, StoredQuery},
 };
 use quorate_state::{Command, ConsulCommand, Effect, Outcome, Queries, QueryWrite};
@@ -53,6 +53,13 @@ impl OperatorRequests<'_> {
         self.registry
             .write(&command, Retry::NotIdempotent, &deadline, effect)
             .await
+    }
+
+    /// Fails below a feature level. Only front ends understand the JSON of a query, and know which level it needs.
+    #[boxed]
+    pub async fn require_level(&self, level: FeatureLevel, time_left: Duration) -> Result<(), Error> {
+        let deadline = self.registry.deadline(time_left);
+        self.registry.check_level(level, &deadline).await
     }
 }
 

@@ -45,7 +45,9 @@ impl KeyRequests<'_> {
         consistency: Consistency,
         time_left: Duration,
     ) -> Result<WithHeader<ReadableKeys>, Error> {
-        let needs = scope.map_or(Permission::Token.into(), Needs::to_list);
+        // As in Consul, a tree is empty for a token without rules for keys: programs look for optional configuration.
+        let key = scope.filter(|scope| !scope.range.is_prefix());
+        let needs = key.map_or(Permission::Token.into(), Needs::to_list);
         let deadline = self.registry.shared.deadline(time_left);
         let (view, grants) = self.registry.authorize_read(needs, consistency, &deadline).await?;
         Ok(WithHeader {

@@ -1,5 +1,6 @@
 //! Requests to Consul, over a pool of HTTP/1.1 connections.
 
+mod pace;
 mod stream;
 
 use std::{
@@ -25,6 +26,7 @@ use quorate_tls::{ClientConfig, Identity, Roots, ServerName, TlsError};
 use serde::de::DeserializeOwned;
 use tokio::{task::unconstrained, time::timeout};
 
+use self::pace::{Pace, is_rate_limit};
 pub(crate) use self::stream::Head;
 use crate::{ConsulOptions, Error, Side};
 
@@ -49,6 +51,7 @@ pub(crate) struct Api {
     options: ConsulOptions,
     /// At most as many as there were concurrent requests.
     idle: RefCell<Vec<Connection>>,
+    pace: Pace,
 }
 
 /// A failed request.
@@ -95,6 +98,7 @@ impl Api {
             cluster_id: Cell::default(),
             options: options.clone(),
             idle: RefCell::default(),
+            pace: Pace::default(),
         };
         api.token()?;
         let unusable = |error| side.failed(format_args!("cannot configure TLS: {error}; check {}", side.tls_flags));
@@ -143,7 +147,16 @@ impl Api {
             .body(body.to_owned())
             .map_err(|error| self.refusal(&error.to_string()))?;
         let limit = self.options.timeout + wait;
-        let response = match timeout(limit, Box::pin(self.exchange(request))).await {
+        let mut attempts = self.pace.attempts();
+        let result = loop {
+            attempts.wait().await;
+            let result = timeout(limit, Box::pin(self.exchange(request.clone()))).await;
+            let is_limited = matches!(&result, Ok(Ok(it)) if is_rate_limit(it.status, &it.body));
+            if !(is_limited && attempts.slow_down()) {
+                break result;
+            }
+        };
+        let response = match result {
             Ok(Ok(response)) => response,
             Ok(Err(error)) if error.is::<LengthLimitError>() => {
                 return Err(self.refusal(&format!("the response is longer than {RESPONSE_LEN_MAX} bytes")));

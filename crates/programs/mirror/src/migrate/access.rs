@@ -3,13 +3,11 @@
 mod entities;
 mod grants;
 mod policy;
+mod templates;
 #[cfg(test)]
 mod tests;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    slice,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_client::model::Role;
 use quorate_model::{
@@ -19,11 +17,7 @@ use quorate_model::{
 use xxhash_rust::xxh3::xxh3_64;
 
 pub(crate) use self::entities::{AclPolicy, AclRole, AclToken};
-use self::{
-    entities::Links,
-    grants::Grants,
-    policy::{Level, Rules, Scope},
-};
+use self::{entities::Links, grants::Grants, policy::Rules};
 
 /// The part of a role's name that remains for the name of its policy.
 const LABEL_LEN_MAX: usize = 40;
@@ -189,9 +183,6 @@ impl Translator {
     }
 
     fn merge<'a>(&'a self, links: &'a Links, merged: &mut Merged<'a>) -> Result<(), String> {
-        if links.templated_policies.as_ref().is_some_and(|list| !list.is_empty()) {
-            return Err("it has templated policies: replace them with policies or identities".to_owned());
-        }
         let here = &self.settings.datacenter;
         for link in links.policies.iter().flatten() {
             let Policy {
@@ -208,28 +199,12 @@ impl Translator {
                 }
             }
         }
-        for identity in links.service_identities.iter().flatten() {
-            let name = &identity.service_name;
-            if merged.admit(name, identity.datacenters.as_deref().unwrap_or_default(), here) {
-                let grants = &mut merged.grants;
-                grants.add(Scope::exact("service", name), Level::Write, name);
-                grants.add(
-                    Scope::exact("service", &format!("{name}-sidecar-proxy")),
-                    Level::Write,
-                    name,
-                );
-                grants.add(Scope::all("service"), Level::Read, name);
-                grants.add(Scope::all("node"), Level::Read, name);
-            }
-        }
-        for identity in links.node_identities.iter().flatten() {
-            // All nodes share one role.
-            let name = "node-identity";
-            if merged.admit(name, slice::from_ref(&identity.datacenter), here) {
-                merged
-                    .grants
-                    .add(Scope::exact("node", &identity.node_name), Level::Write, name);
-                merged.grants.add(Scope::all("service"), Level::Read, name);
+        for template in templates::of(links) {
+            let template = template?;
+            if merged.admit(template.source, template.datacenters, here) {
+                for (scope, level) in template.rules {
+                    merged.grants.add(scope, level, template.source);
+                }
             }
         }
         Ok(())

@@ -55,6 +55,17 @@ impl Migration {
                     &query.datacenters().join(", "),
                 );
             }
+            if query.has_nearest() && !other_datacenters.is_empty() {
+                let advice = "NearestN fails over to standby mirrors in the order of their names, and not of their \
+                              distances: run a mirror for each datacenter, and list the near ones in Datacenters";
+                note(Verdict::Step, advice);
+            }
+            if query.near().is_some() {
+                note(
+                    Verdict::Step,
+                    "Near only puts the instances of its node first, and not in DNS",
+                );
+            }
             if query.selects_nodes() {
                 let advice =
                     "NodeMeta matches only copies and nodes of /v1/catalog/register: for others, use ServiceMeta";
@@ -145,7 +156,13 @@ fn mark(id: &str, definition: &str) -> Mark {
 fn concerns_one_query(error: &quorate_client::Error) -> bool {
     matches!(
         error.reason(),
-        Some(Reason::StaleGeneration | Reason::AlreadyExists | Reason::InvalidArgument | Reason::LimitExceeded)
+        Some(
+            Reason::StaleGeneration
+                | Reason::AlreadyExists
+                | Reason::InvalidArgument
+                | Reason::LimitExceeded
+                | Reason::UpgradePending
+        )
     )
 }
 

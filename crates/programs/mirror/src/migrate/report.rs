@@ -74,6 +74,7 @@ pub enum Subject {
     Queries,
     Policies,
     Tokens,
+    Logins,
 }
 
 // === impl Report ===
@@ -139,6 +140,7 @@ impl Subject {
             Self::Queries => "queries",
             Self::Policies => "policies",
             Self::Tokens => "tokens",
+            Self::Logins => "logins",
         }
     }
 }

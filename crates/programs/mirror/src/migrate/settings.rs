@@ -8,7 +8,7 @@ use super::{
     access::Settings,
     reader::{elements, text},
 };
-use crate::Error;
+use crate::{Error, consul::Head};
 
 const CLIENT: &str = "a client agent does not know the ACL settings that the servers enforce, so nothing was read or \
                       copied: give the address of a server, which `consul members` lists";
@@ -75,14 +75,22 @@ impl Migration {
             ("partition", Verdict::Blocks, only_default),
             ("peering", Verdict::Step, peers),
         ] {
-            // Versions and editions without the feature respond with an error.
-            let (_, list) = self.read(&format!("/v1/{kind}s")).await?;
+            let path = format!("/v1/{kind}s");
+            let (head, list) = self.read(&path).await?;
+            if !lacks_feature(&head) {
+                self.check_head(Subject::Datacenters, &path, &head)?;
+            }
             for element in elements(&list).iter().filter(|it| it["Name"] != "default") {
                 self.note(verdict, Subject::Datacenters, advice, text(element, "Name"), kind);
             }
         }
         Ok(())
     }
+}
+
+/// Whether the version or the edition has no such list, or has turned it off. Any other failure may hide elements.
+fn lacks_feature(head: &Head) -> bool {
+    matches!(head.status.as_u16(), 400 | 404 | 405 | 501) || head.problem.contains("must be enabled")
 }
 
 /// The settings that change the responses of Consul and that Quorate lacks, with their advice.
@@ -115,6 +123,24 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn refused_list_does_not_count_as_a_missing_feature() {
+        for (status, problem, is_missing) in [
+            (404, "", true),
+            (500, "peering must be enabled to use this endpoint", true),
+            (403, "Permission denied", false),
+            (429, "rate limit exceeded", false),
+            (500, "No cluster leader", false),
+        ] {
+            let head = Head {
+                status: StatusCode::from_u16(status).unwrap(),
+                problem: problem.to_owned(),
+                ..Head::default()
+            };
+            assert_eq!(lacks_feature(&head), is_missing, "{status} {problem}");
+        }
+    }
 
     #[test]
     fn settings_that_change_responses_are_named() {

@@ -10,10 +10,12 @@ use quorate_model::{
     RoleName, TokenId,
     limits::{ROLES_MAX, TOKENS_MAX},
 };
+use serde_json::Value;
 
 use super::{
     DIFFERENT, Migration, REPLACES, Subject, Verdict,
     access::{AclToken, Translation},
+    reader::text,
     record::{KEPT, Mark},
     sight::{Acls, UUID_LEN, is_uuid},
 };
@@ -25,8 +27,11 @@ const STALE: &str = "an earlier copy has imported them, and they keep rights tha
                      `quorate token revoke ID`";
 const ANONYMOUS: &str = "for clients without a token, create a token with these roles, and put it into \
                          `consul_token_file` and `dns_token_file`";
-const DEFAULT_TOKEN: &str = "if agents have this token for DNS and for clients without one, put it into \
-                             `consul_token_file` and `dns_token_file`";
+const DEFAULT_TOKEN: &str = "if agents have this token for clients without one, put it into `consul_token_file`";
+const DNS_TOKEN: &str = "if agents have this token, or else `acl.tokens.default`, put it into `dns_token_file`";
+const LOGINS: &str = "Quorate has no /v1/acl/login, so the programs that log in with them, such as the workloads of \
+                      Nomad and Kubernetes, need tokens of Quorate before they move";
+const OF_LOGINS: &str = "logins have created them, so they are not copied: no logout in Consul would end the copy";
 const MISSES_COPIES: &str = "in Consul, they will not find the instances that have moved: first give them \
                              `node_prefix \"quorate-\" { policy = \"read\" }`";
 
@@ -47,11 +52,18 @@ impl Migration {
     pub(super) async fn tokens(&self, acls: &Acls) -> Result<(), Error> {
         let mut stored = self.stored_access().await?;
         self.note(Verdict::Step, Subject::Cluster, DEFAULT_TOKEN, "acl.tokens.default", "");
+        self.note(Verdict::Step, Subject::Cluster, DNS_TOKEN, "acl.tokens.dns", "");
+        let note_method = |method: Value| {
+            let name = text(&method, "Name");
+            self.note(Verdict::Blocks, Subject::Logins, LOGINS, name, text(&method, "Type"));
+        };
+        self.each(Subject::Logins, "/v1/acl/auth-methods", note_method).await?;
         for (index, token) in acls.tokens.iter().enumerate() {
             if acls.translator.misses_copies(token) {
                 self.note_token(Verdict::Step, MISSES_COPIES, token, "");
             }
             match acls.translator.translate(token) {
+                _ if !token.auth_method.is_empty() => self.note_token(Verdict::Step, OF_LOGINS, token, ""),
                 Ok(translation) => Box::pin(self.token(token, &translation, &mut stored)).await?,
                 Err(problem) => self.note_token(Verdict::Blocks, SKIPPED, token, &problem),
             }

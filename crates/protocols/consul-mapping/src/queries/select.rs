@@ -1,5 +1,7 @@
 //! Selects the instances of a query, for both the Consul API and DNS.
 
+use std::collections::BTreeSet;
+
 use quorate_model::{Health, InstanceKey, Liveness, MetadataKey, ResolvedInstance};
 
 use super::Query;
@@ -45,7 +47,7 @@ fn locate(instance: ResolvedInstance, datacenters: &[String], own: &str) -> Opti
             let is_silent = instance.liveness() == Liveness::Suspect;
             Some((at, is_silent, copies::of_origin(instance, &datacenters[at])?))
         }
-        // A query fails over only to the origins that it lists.
+        // A query fails over only to the origins of its search.
         None if instance.instance.is_standby() && origin != Some(own) => None,
         None => Some((position(own)?, false, instance)),
     }
@@ -61,19 +63,15 @@ impl Query {
         own: &str,
         record: impl Fn(&InstanceKey) -> Option<ResolvedInstance>,
     ) -> Selected {
-        let mut datacenters = vec![own.to_owned()];
-        // The own datacenter always has members.
-        let may_fail_over = !self.selects_members();
-        for name in self.datacenters.iter().filter(|_| may_fail_over) {
-            let name = name.to_ascii_lowercase();
-            if !datacenters.contains(&name) {
-                datacenters.push(name);
-            }
-        }
+        let instances: Vec<ResolvedInstance> = instances.collect();
+        let mut datacenters = self.search_order(own, &instances);
         let tags: Vec<String> = self.tags.iter().map(|tag| tag.to_lowercase()).collect();
         let mut best = (true, datacenters.len());
         let mut selected = Vec::new();
-        for (at, is_silent, instance) in instances.filter_map(|instance| locate(instance, &datacenters, own)) {
+        for (at, is_silent, instance) in instances
+            .into_iter()
+            .filter_map(|instance| locate(instance, &datacenters, own))
+        {
             let rank = (is_silent, at);
             if rank <= best && self.matches(&instance, &tags) && self.matches_node(&instance, &record) {
                 if rank < best {
@@ -88,6 +86,30 @@ impl Query {
             datacenters,
             instances: selected,
         }
+    }
+
+    /// Members know no distances, so the origins for `NearestN` follow the listed ones, in the order of their names.
+    fn search_order(&self, own: &str, instances: &[ResolvedInstance]) -> Vec<String> {
+        let mut datacenters = vec![own.to_owned()];
+        // The own datacenter always has members.
+        if self.selects_members() {
+            return datacenters;
+        }
+        for name in &self.datacenters {
+            let name = name.to_ascii_lowercase();
+            if !datacenters.contains(&name) {
+                datacenters.push(name);
+            }
+        }
+        let origins = instances.iter().filter_map(ResolvedInstance::origin);
+        let standbys: BTreeSet<&str> = origins.filter(|it| it.standby).map(|it| it.name.as_str()).collect();
+        let unlisted = standbys
+            .into_iter()
+            .map(str::to_owned)
+            .filter(|it| !datacenters.contains(it));
+        let nearest: Vec<String> = unlisted.take(self.nearest_count).collect();
+        datacenters.extend(nearest);
+        datacenters
     }
 
     fn matches(&self, instance: &ResolvedInstance, tags: &[String]) -> bool {

@@ -110,7 +110,7 @@ impl Query {
         let lists = self.tags.iter_mut().chain(&mut self.datacenters);
         let maps = self.node_meta.values_mut().chain(self.service_meta.values_mut());
         let mut len = 0;
-        for text in lists.chain(maps).chain([&mut self.service]) {
+        for text in lists.chain(maps).chain([&mut self.service, &mut self.near]) {
             *text = variables.fill_in(text)?;
             len += text.len();
         }

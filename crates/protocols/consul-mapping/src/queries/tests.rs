@@ -20,11 +20,9 @@ fn unsupported_options_are_named_unless_they_are_zero() {
     for (option, zero, set) in [
         ("Token", json!(""), json!("secret")),
         ("Session", json!(null), json!("id")),
-        ("Service.Near", json!(""), json!("_agent")),
         ("Service.Connect", json!(false), json!(true)),
         ("Service.Namespace", json!("default"), json!("shop")),
         ("Service.IgnoreCheckIDs", json!([]), json!(["disk"])),
-        ("Service.Failover.NearestN", json!(0), json!(2)),
         ("Service.Failover.Targets", json!(null), json!([{"Peer": "east"}])),
     ] {
         let with = |value: Json| {
@@ -34,6 +32,19 @@ fn unsupported_options_are_named_unless_they_are_zero() {
         };
         assert_eq!(with(zero).unwrap(), parsed(&plain).unwrap(), "{option}");
         assert_eq!(with(set), Err(QueryError::Unsupported(option.to_owned())));
+    }
+}
+
+#[test]
+fn nearness_is_stored_and_needs_level_5() {
+    for (service, level) in [
+        (json!({"Service": "web", "Near": "", "Failover": {"NearestN": 0}}), 4),
+        (json!({"Service": "web", "Near": "_agent"}), 5),
+        (json!({"Service": "web", "Failover": {"NearestN": 2}}), 5),
+    ] {
+        let query = parsed(&json!({"Name": "a", "Service": service})).unwrap();
+        assert_eq!(parse(query.definition().as_bytes()).unwrap(), query);
+        assert_eq!(query.required_level(), quorate_model::FeatureLevel::new(level));
     }
 }
 

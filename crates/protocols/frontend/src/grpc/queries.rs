@@ -61,11 +61,15 @@ impl queries_server::Queries for QueriesService {
         let id = message.id.parse::<QueryId>().field("id")?;
         let worker = call.worker().await?;
         let json = message.definition;
-        let definition = worker.run(move || queries::parse(json.as_bytes())?.to_stored()).await?;
-        let definition =
-            definition.map_err(|error| Reason::InvalidArgument.status(format!("{:.512}", error.to_string())))?;
+        let invalid =
+            |error: queries::QueryError| Reason::InvalidArgument.status(format!("{:.512}", error.to_string()));
+        let query = worker.run(move || queries::parse(json.as_bytes())).await?;
+        let query = query.map_err(invalid)?;
+        let definition = query.to_stored().map_err(invalid)?;
         let expected = Some(Revision::new(message.expected_revision));
         let operator = call.registry().operator();
+        let supported = operator.require_level(query.required_level(), call.time_left());
+        supported.await.map_err(status)?;
         let written = operator.write_query(id, Some(definition), expected, call.time_left());
         let WithHeader { header, value } = written.await.map_err(status)?;
         Ok(Response::new(pb::PutQueryResponse {

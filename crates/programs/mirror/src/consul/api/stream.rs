@@ -7,7 +7,7 @@ use http::{Method, Request, StatusCode, header::HOST};
 use http_body_util::BodyExt as _;
 use tokio::{task::unconstrained, time::timeout};
 
-use super::{Api, BoxError, Connection, describe, quote};
+use super::{Api, BoxError, Connection, describe, is_rate_limit, quote};
 use crate::Error;
 
 /// The further time for each part of a response. Consul encodes a whole list before it sends the first byte.
@@ -39,6 +39,17 @@ impl Api {
         }
         let request = request.header(HOST, self.options.address.to_string()).body(body);
         let request = request.map_err(|error| self.side.failed(error))?;
+        let mut attempts = self.pace.attempts();
+        loop {
+            attempts.wait().await;
+            let head = Box::pin(self.stream_once(&request, &mut sink)).await?;
+            if !(is_rate_limit(head.status, head.problem.as_bytes()) && attempts.slow_down()) {
+                return Ok(head);
+            }
+        }
+    }
+
+    async fn stream_once(&self, request: &Request<String>, mut sink: impl FnMut(&[u8]) -> bool) -> Result<Head, Error> {
         let limit = self.options.timeout + PART_TIME;
         let unavailable = |error: BoxError| self.side.unavailable(describe(&*error));
         loop {

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use serde::{Deserialize, de::IgnoredAny};
+use serde::Deserialize;
 
 const ANONYMOUS_ID: &str = "00000000-0000-0000-0000-000000000002";
 
@@ -35,6 +35,8 @@ pub(crate) struct AclToken {
     pub(super) secret: String,
     pub(crate) description: String,
     pub(super) expiration_time: Option<String>,
+    /// The auth method whose login has created it; empty for other tokens.
+    pub(crate) auth_method: String,
     pub(super) local: bool,
     pub(super) namespace: String,
     pub(super) partition: String,
@@ -53,7 +55,23 @@ pub(super) struct Links {
     pub(super) policies: Option<Vec<Link>>,
     pub(super) service_identities: Option<Vec<ServiceIdentity>>,
     pub(super) node_identities: Option<Vec<NodeIdentity>>,
-    pub(super) templated_policies: Option<Vec<IgnoredAny>>,
+    pub(super) templated_policies: Option<Vec<TemplatedPolicy>>,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct TemplatedPolicy {
+    pub(super) template_name: String,
+    pub(super) template_variables: Option<TemplateVariables>,
+    pub(super) datacenters: Option<Vec<String>>,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct TemplateVariables {
+    /// Consul writes it in lower case, and its library for Go does not.
+    #[serde(alias = "Name")]
+    pub(super) name: String,
 }
 
 #[derive(Debug, Clone, Deserialize)]

@@ -4,8 +4,11 @@ use std::fmt;
 
 use quorate_files::hcl::{self, Node, Value};
 
-/// The resources whose rules have a name.
-pub(super) const NAMED: [&str; 7] = ["agent", "event", "key", "node", "query", "service", "session"];
+/// The resources whose rules have a name. `identity` is in the built-in policies of Consul 1.17 to 1.19, and applies only
+/// to its service mesh.
+pub(super) const NAMED: [&str; 8] = [
+    "agent", "event", "identity", "key", "node", "query", "service", "session",
+];
 
 /// The resources with a single rule.
 pub(super) const UNNAMED: [&str; 5] = ["acl", "keyring", "mesh", "operator", "peering"];

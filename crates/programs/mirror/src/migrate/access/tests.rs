@@ -258,11 +258,40 @@ fn token_keeps_its_expiry_and_shows_no_secret() {
         (json!({"SecretID": "s3cret"}), "32 to"),
         (json!({"SecretID": "<hidden>"}), "acl = \"write\""),
         (json!({"Policies": [{"ID": "gone"}]}), "could not be read"),
-        (json!({"TemplatedPolicies": [{}]}), "templated"),
+        (
+            json!({"TemplatedPolicies": [{"TemplateName": "builtin/api-gateway"}]}),
+            "builtin/api-gateway",
+        ),
+        (
+            json!({"TemplatedPolicies": [{"TemplateName": "builtin/service"}]}),
+            "builtin/service",
+        ),
     ] {
         let reason = of(token).unwrap_err();
         assert!(reason.contains(expected) && !reason.contains("s3cret"), "{reason}");
     }
+}
+
+#[test]
+fn templated_policies_have_the_rules_of_their_templates() {
+    let roles = |token: Value| translate_with(&[], false, token).unwrap().roles;
+    let of = |template: Value| roles(json!({"TemplatedPolicies": [template]}));
+    let service = json!({"TemplateName": "builtin/service", "TemplateVariables": {"name": "web"}});
+    assert_eq!(
+        of(service),
+        roles(json!({"ServiceIdentities": [{"ServiceName": "web"}]}))
+    );
+    let dns = of(json!({"TemplateName": "builtin/dns"}));
+    assert_eq!([granted(&dns, "service", "web"), granted(&dns, "key", "a")], [1, 0]);
+    let elsewhere = of(json!({"TemplateName": "builtin/dns", "Datacenters": ["dc2"]}));
+    assert_eq!(granted(&elsewhere, "service", "web"), 0);
+}
+
+#[test]
+fn rule_for_workload_identities_grants_nothing() {
+    let rules = "identity_prefix \"\" { policy = \"write\"\n intentions = \"write\" }\nkey \"a\" { policy = \"read\" }";
+    let roles = translate(&[rules]).unwrap().roles;
+    assert_eq!([granted(&roles, "service", "web"), granted(&roles, "key", "a")], [0, 1]);
 }
 
 #[test]

@@ -82,6 +82,8 @@ public final class KeysImport
         Map<String, Object> values = new LinkedHashMap<>();
         try (Quorate client = Quorate.connect(folders.properties.options())) {
             for (String prefix : folders.prefixes) {
+                // Fails if the token may not read the folder, whose keys a watch would only leave out.
+                client.keys().get(prefix);
                 client.keys().watch(prefix).entries().forEach((key, entry) -> {
                     String name = key.substring(prefix.length()).replace('/', '.');
                     values.put(name, entry.getValue().toStringUtf8());
