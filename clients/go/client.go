@@ -7,8 +7,10 @@ package quorate
 import (
 	"context"
 	"sync"
+	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
 )
 
 // Client is a client of one cluster. A process needs only one.
@@ -50,6 +52,9 @@ func Connect(options Options) (*Client, error) {
 // Conn returns the connection to the current member, for the generated clients in registryv1 and clusterv1.
 // It sends the token, and repeats no call. Get it for each call, because a failover closes it.
 func (c *Client) Conn() grpc.ClientConnInterface {
+	if conn := c.members.current(); conn.GetState() == connectivity.TransientFailure {
+		c.members.report(conn, ErrUnavailable)
+	}
 	return c.members.current()
 }
 
@@ -63,7 +68,13 @@ func (c *Client) Close() {
 	c.mu.Lock()
 	c.cancel()
 	c.mu.Unlock()
-	c.running.Wait()
+	// The limit lets a listener close the client.
+	goodbyes, done := context.WithTimeout(context.Background(), 2*time.Second)
+	go func() {
+		c.running.Wait()
+		done()
+	}()
+	<-goodbyes.Done()
 	c.members.close()
 }
 

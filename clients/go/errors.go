@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 )
 
 // Error is a failure with a stable reason. [errors.Is] compares the reasons.
@@ -89,6 +90,14 @@ func fromStatus(err error, trailer metadata.MD) *Error {
 		return &Error{"REQUEST_TOO_LARGE", result.Message()}
 	}
 	return &Error{ErrUnavailable.Reason, result.Message()}
+}
+
+// checkEncoding refuses text that is not UTF-8. gRPC would report it like a broken connection.
+func checkEncoding(request proto.Message) *Error {
+	if _, err := proto.Marshal(request); err != nil {
+		return invalid("%v", err)
+	}
+	return nil
 }
 
 var tokenPattern = regexp.MustCompile(`qrt_\w+`)

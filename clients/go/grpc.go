@@ -17,8 +17,8 @@ import (
 
 const policyName = "quorate_weighted"
 
-// weightKey names the attribute with the weight of an endpoint.
-type weightKey struct{}
+// shareKey names the attribute with the share of an endpoint.
+type shareKey struct{}
 
 func init() {
 	balancer.Register(balancerBuilder{})
@@ -54,14 +54,16 @@ func (b resolverBuilder) Build(
 		// UpdateState returns when the new picker is in place. Only then is the change acknowledged.
 		service.listen(func(list *instanceList) {
 			state := resolver.State{ServiceConfig: config}
-			weights := map[string]uint64{}
-			for _, instance := range list.preferred.items {
-				weights[instance.Address("grpc")] += uint64(instance.Weight)
+			shares := map[string]share{}
+			for _, instance := range list.callable {
+				sum := list.shareOf(instance)
+				sum.weight += shares[instance.Address("grpc")].weight
+				shares[instance.Address("grpc")] = sum
 			}
-			for address, weight := range weights {
+			for address, sum := range shares {
 				state.Endpoints = append(state.Endpoints, resolver.Endpoint{
 					Addresses:  []resolver.Address{{Addr: address}},
-					Attributes: attributes.New(weightKey{}, weight),
+					Attributes: attributes.New(shareKey{}, sum),
 				})
 			}
 			_ = conn.UpdateState(state) // It fails only for an empty list, which the next change replaces.
@@ -118,9 +120,9 @@ func (c weightedConn) UpdateState(state balancer.State) {
 	var picker weightedPicker
 	children := endpointsharding.ChildStatesFromPicker(state.Picker)
 	for _, child := range children {
-		weight, ok := child.Endpoint.Attributes.Value(weightKey{}).(uint64)
+		own, ok := child.Endpoint.Attributes.Value(shareKey{}).(share)
 		if ok && child.State.ConnectivityState == connectivity.Ready {
-			picker.ready.add(child.State.Picker, weight)
+			picker.ready.add(child.State.Picker, own)
 		}
 	}
 	if !picker.ready.isEmpty() {

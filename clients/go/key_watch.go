@@ -18,7 +18,11 @@ func (c *Client) WatchKeys(prefix string) *KeyWatch {
 	w := &keyWatcher{client: c, prefix: prefix, sessionID: randomID()}
 	w.view = newView[map[string]*Entry](c)
 	w.prepare = maps.Clone
-	c.start(func() { follow(w.view.ctx, c, w, nil) })
+	if failure := checkEncoding(w.greeting()); failure != nil {
+		w.fail(failure)
+	} else {
+		c.start(func() { follow(w.view.ctx, c, w, nil) })
+	}
 	return &KeyWatch{w.view}
 }
 

@@ -3,6 +3,7 @@ package quorate
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"quorate/registryv1"
@@ -88,10 +89,10 @@ func (c *Client) write(ctx context.Context, method string, request func(*registr
 		if errors.Is(err, ErrUnavailable) {
 			return 0, ErrOutcomeUnknown
 		}
-		if isNew || reasonOf(err) != "LEASE_NOT_FOUND" {
+		if isNew || !slices.Contains([]string{"LEASE_NOT_FOUND", "KEY_REUSED", "SEQUENCE_TOO_OLD"}, reasonOf(err)) {
 			return response.Revision, err
 		}
-		// A restore has ended the lease.
+		// The lease belongs to the cluster before a restore.
 		lease = writeLease{}
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/proto"
 
 	"quorate/clusterv1"
 )
@@ -99,6 +100,9 @@ func (m *members) call(ctx context.Context, method string, request, response any
 func (m *members) callWithin(
 	ctx context.Context, total, perAttempt time.Duration, method string, request, response any,
 ) error {
+	if failure := checkEncoding(request.(proto.Message)); failure != nil {
+		return failure
+	}
 	limited, cancel := context.WithTimeout(ctx, total)
 	defer cancel()
 	for failures := 0; ; failures++ {

@@ -23,41 +23,50 @@ func newInstanceList(all []Instance, options *Options) *instanceList {
 		return instance.Weight > 0 && len(instance.Endpoints) > 0 &&
 			instance.Endpoints[0].Protocol != "no-port" && instance.Endpoints[0].Protocol != "health-check"
 	})
-	nearest := filtered(callable, func(instance Instance) bool {
-		return options.PreferZone != "" && instance.Zone == options.PreferZone
-	})
-	if len(nearest) == 0 {
-		nearest = filtered(callable, func(instance Instance) bool {
-			return options.PreferRegion != "" && instance.Region == options.PreferRegion
-		})
-	}
-	if len(nearest) == 0 {
-		nearest = callable
-	}
 	list := &instanceList{all: all, callable: callable, options: options}
-	for _, instance := range nearest {
-		list.preferred.add(instance, uint64(instance.Weight))
+	for _, instance := range callable {
+		list.preferred.add(instance, list.shareOf(instance))
 	}
 	return list
+}
+
+// share is the claim of an item to picks. Only the items with the lowest distance get any.
+type share struct {
+	weight   uint64
+	distance int
+}
+
+func (l *instanceList) shareOf(instance Instance) share {
+	distance := 2
+	if instance.Zone != "" && instance.Zone == l.options.PreferZone {
+		distance = 0
+	} else if instance.Region != "" && instance.Region == l.options.PreferRegion {
+		distance = 1
+	}
+	return share{uint64(instance.Weight), distance}
 }
 
 func filtered(instances []Instance, keep func(Instance) bool) []Instance {
 	return slices.DeleteFunc(slices.Clone(instances), func(instance Instance) bool { return !keep(instance) })
 }
 
-// weighted picks items in proportion to their weights.
+// weighted picks the nearest items in proportion to their weights.
 type weighted[T any] struct {
 	items []T
 	// ends has the sum of the weights up to and including each item.
 	ends []uint64
+	sum  share
 }
 
-func (w *weighted[T]) add(item T, weight uint64) {
-	if !w.isEmpty() {
-		weight += w.ends[len(w.ends)-1]
+func (w *weighted[T]) add(item T, own share) {
+	if w.isEmpty() || own.distance < w.sum.distance {
+		*w = weighted[T]{sum: share{distance: own.distance}}
 	}
-	w.items = append(w.items, item)
-	w.ends = append(w.ends, weight)
+	if own.distance == w.sum.distance {
+		w.sum.weight += own.weight
+		w.items = append(w.items, item)
+		w.ends = append(w.ends, w.sum.weight)
+	}
 }
 
 func (w *weighted[T]) isEmpty() bool {
@@ -65,7 +74,7 @@ func (w *weighted[T]) isEmpty() bool {
 }
 
 func (w *weighted[T]) pick() T {
-	index, _ := slices.BinarySearch(w.ends, 1+rand.Uint64N(w.ends[len(w.ends)-1]))
+	index, _ := slices.BinarySearch(w.ends, 1+rand.Uint64N(w.sum.weight))
 	return w.items[index]
 }
 

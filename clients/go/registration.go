@@ -53,7 +53,7 @@ type Registration struct {
 	isClosing  bool
 
 	// Only the goroutine that renews uses the lease. It is 0 while the instance has to be registered.
-	lease uint64
+	lease, epoch uint64
 }
 
 // Register registers an instance until the registration or the client is closed. ctx limits only this call.
@@ -176,7 +176,8 @@ func (r *Registration) renew(ctx context.Context, ttl time.Duration) error {
 		isUnknown := func(renewed *registryv1.Renewed) bool {
 			return renewed.State == registryv1.RenewalState_RENEWAL_STATE_UNKNOWN
 		}
-		if err != nil || !slices.ContainsFunc(response.Renewed, isUnknown) {
+		// In a new cluster, the id of the lease may be that of another program.
+		if err != nil || response.Header.GetEpoch() == r.epoch && !slices.ContainsFunc(response.Renewed, isUnknown) {
 			return err
 		}
 		r.lease = 0
@@ -211,6 +212,7 @@ func (r *Registration) register(ctx context.Context) error {
 	}
 	r.generation = response.Generation
 	r.lease = response.LeaseId
+	r.epoch = response.Header.GetEpoch()
 	return nil
 }
 

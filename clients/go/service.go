@@ -54,7 +54,11 @@ func (c *Client) Watch(service string, filter Filter) *Service {
 		}
 		return newInstanceList(sorted, &c.options)
 	}
-	c.services.add(s)
+	if failure := checkEncoding(s.request(0)); failure != nil {
+		s.fail(failure)
+	} else {
+		c.services.add(s)
+	}
 	return &Service{s.view, service}
 }
 

@@ -7,6 +7,7 @@ input, it closes everything in order and exits.
   deregister                             drains, waits and deregisters
   list SERVICE, age SERVICE              the ids in the watched list, and its age in seconds
   pick SERVICE COUNT, hash SERVICE KEY…  the ids of picks; PREFER_ZONE and PREFER_REGION apply to the first
+  block SERVICE                          each later change of the list takes two seconds to apply
   time SERVICE weighted|hash             the nanoseconds of a pick
   get KEY, put KEY VALUE [REVISION], delete KEY
   keys                                   KEY=VALUE for the watched keys below `watched/`

@@ -51,7 +51,7 @@ def eventually(read, expected, seconds=20):
 
 def all_return(drivers, command, expected, seconds=20):
     """Waits until each driver returns these words for the command, in any order."""
-    names = [driver.language for driver in drivers]
+    names = [f"{driver.language} {number}" for number, driver in enumerate(drivers)]
 
     def read():
         return dict(zip(names, each(drivers, lambda driver: sorted(driver(*command.split()))), strict=True))

@@ -1,17 +1,15 @@
 import { type ChannelOptions, connectivityState, experimental } from "@grpc/grpc-js";
-import { Weighted } from "./pick.js";
+import { type Share, Weighted } from "./pick.js";
 
 export const POLICY = "quorate_weighted";
 /** The attribute in which the resolver passes the endpoints by their addresses. Connections do not depend on it. */
 export const WEIGHTS: string = `${experimental.SUBCHANNEL_ARGS_EXCLUDE_KEY_PREFIX}.quorate_weights`;
 
-export interface WeightedEndpoint extends experimental.Endpoint {
-  weight: number;
-}
+export type WeightedEndpoint = experimental.Endpoint & Share;
 
 interface Child {
   leaf: experimental.LeafLoadBalancer;
-  weight: number;
+  share: Share;
 }
 
 class WeightedConfig implements experimental.TypedLoadBalancingConfig {
@@ -60,7 +58,7 @@ class WeightedBalancer implements experimental.LoadBalancer {
     }
     for (const [address, endpoint] of weights) {
       const leaf = this.#children.get(address)?.leaf ?? this.#connect(endpoint, options);
-      this.#children.set(address, { leaf, weight: endpoint.weight });
+      this.#children.set(address, { leaf, share: endpoint });
     }
     this.#isUpdating = false;
     if (weights.size === 0) {
@@ -110,7 +108,7 @@ class WeightedBalancer implements experimental.LoadBalancer {
     const byState = Map.groupBy(this.#children.values(), ({ leaf }) => leaf.getConnectivityState());
     const ready = byState.get(connectivityState.READY);
     if (ready) {
-      const children = new Weighted(ready);
+      const children = new Weighted(ready, (child) => child.share);
       const picker: experimental.Picker = { pick: (call) => children.pick().leaf.getPicker().pick(call) };
       this.#channel.updateState(connectivityState.READY, picker, null);
     } else if (byState.has(connectivityState.CONNECTING) || byState.has(connectivityState.IDLE)) {

@@ -1,4 +1,4 @@
-import { type ChannelOptions, experimental, status } from "@grpc/grpc-js";
+import { type ChannelOptions, experimental, type ServiceConfig, status } from "@grpc/grpc-js";
 import { messageOf, noInstance } from "./errors.js";
 import { POLICY, WEIGHTS, type WeightedEndpoint } from "./grpc-balancer.js";
 import { addressOf, endpointOf, type InstanceList } from "./pick.js";
@@ -6,7 +6,6 @@ import type { ServiceReplica, ServiceWatcher } from "./service-watcher.js";
 
 const PARAMETERS = ["version", "zone", "tag", "selector"];
 const HELP = `write quorate:///SERVICE or quorate:///NAMESPACE/SERVICE, optionally with ${PARAMETERS.join(", ")}`;
-const SERVICE_CONFIG = { loadBalancingConfig: [{ [POLICY]: {} }], methodConfig: [] };
 
 /** The watchers of the open clients. The first one resolves the targets of this process. */
 export const openWatchers = new Set<ServiceWatcher>();
@@ -15,11 +14,19 @@ export const openWatchers = new Set<ServiceWatcher>();
 class ServiceResolver implements experimental.Resolver {
   readonly #target: experimental.GrpcUri;
   readonly #listener: experimental.ResolverListener;
+  /** That of the channel, with the weighted balancer. */
+  readonly #config: experimental.StatusOr<ServiceConfig>;
   #watch: { watcher: ServiceWatcher; replica: ServiceReplica } | undefined;
 
-  constructor(target: experimental.GrpcUri, listener: experimental.ResolverListener, _: ChannelOptions) {
+  constructor(target: experimental.GrpcUri, listener: experimental.ResolverListener, options: ChannelOptions) {
     this.#target = target;
     this.#listener = listener;
+    const given = JSON.parse(options["grpc.service_config"] ?? "{}");
+    this.#config = experimental.statusOrFromValue({
+      methodConfig: [],
+      ...given,
+      loadBalancingConfig: [{ [POLICY]: {} }],
+    });
   }
 
   /** The name of the service, which certificates of its instances must have. */
@@ -63,19 +70,19 @@ class ServiceResolver implements experimental.Resolver {
 
   #update(list: InstanceList, service: string): void {
     const weights = new Map<string, WeightedEndpoint>();
-    for (const instance of list.preferred.items) {
+    for (const instance of list.callable) {
       const key = addressOf(instance, "grpc");
       const { address: host, port } = endpointOf(instance, "grpc");
-      weights.set(key, { addresses: [{ host, port }], weight: (weights.get(key)?.weight ?? 0) + instance.weight });
+      const weight = (weights.get(key)?.weight ?? 0) + instance.weight;
+      weights.set(key, { ...list.shareOf(instance), weight, addresses: [{ host, port }] });
     }
     const endpoints = experimental.statusOrFromValue([...weights.values()]);
-    const config = experimental.statusOrFromValue(SERVICE_CONFIG);
-    this.#listener(endpoints, { [WEIGHTS]: weights }, config, noInstance(service).message);
+    this.#listener(endpoints, { [WEIGHTS]: weights }, this.#config, noInstance(service).message);
   }
 
   #fail(details: string): void {
     const failure = experimental.statusOrFromError<never>({ code: status.UNAVAILABLE, details });
-    this.#listener(failure, {}, experimental.statusOrFromValue(SERVICE_CONFIG), "");
+    this.#listener(failure, {}, this.#config, "");
   }
 }
 

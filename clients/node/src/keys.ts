@@ -104,10 +104,10 @@ export class Keys {
       if (hasReason(error, "UNAVAILABLE")) {
         throw new QuorateError("OUTCOME_UNKNOWN", "the write may have taken effect");
       }
-      if (isNew || !hasReason(error, "LEASE_NOT_FOUND")) {
+      if (isNew || !hasReason(error, "LEASE_NOT_FOUND", "KEY_REUSED", "SEQUENCE_TOO_OLD")) {
         throw error;
       }
-      // A restore has ended the lease.
+      // The lease belongs to the cluster before a restore.
       this.#lease.usableUntil = -Infinity;
       return await this.#writeNow(send);
     }

@@ -13,16 +13,23 @@ export function addressOf(instance: Instance, protocol?: string): string {
   return address.includes(":") ? `[${address}]:${port}` : `${address}:${port}`;
 }
 
-/** Picks items in proportion to their weights. */
-export class Weighted<Item extends { weight: number }> {
-  readonly items: readonly Item[];
+/** The claim of an item to picks. Only the items with the lowest distance get any. */
+export interface Share {
+  weight: number;
+  distance: number;
+}
+
+/** Picks the nearest items in proportion to their weights. */
+export class Weighted<Item> {
+  readonly #items: readonly Item[];
   /** The sum of the weights up to and including each item. */
   readonly #ends: number[] = [];
 
-  constructor(items: readonly Item[]) {
-    this.items = items;
-    for (const { weight } of items) {
-      this.#ends.push((this.#ends.at(-1) ?? 0) + weight);
+  constructor(all: readonly Item[], shareOf: (item: Item) => Share) {
+    const nearest = all.reduce((lowest, item) => Math.min(lowest, shareOf(item).distance), Infinity);
+    this.#items = all.filter((item) => shareOf(item).distance === nearest);
+    for (const item of this.#items) {
+      this.#ends.push((this.#ends.at(-1) ?? 0) + shareOf(item).weight);
     }
   }
 
@@ -39,7 +46,7 @@ export class Weighted<Item extends { weight: number }> {
         low = middle + 1;
       }
     }
-    return this.items[low] as Item;
+    return this.#items[low] as Item;
   }
 }
 
@@ -58,9 +65,13 @@ export class InstanceList {
     this.callable = all.filter(
       ({ weight, endpoints: [main] }) => weight > 0 && main && !["no-port", "health-check"].includes(main.protocol),
     );
-    const inZone = this.callable.filter(({ zone }) => zone && zone === settings.preferZone);
-    const inRegion = this.callable.filter(({ region }) => region && region === settings.preferRegion);
-    this.preferred = new Weighted([inZone, inRegion].find((nearest) => nearest.length > 0) ?? this.callable);
+    this.preferred = new Weighted(this.callable, (instance) => this.shareOf(instance));
+  }
+
+  shareOf({ weight, zone, region }: Instance): Share {
+    const isInZone = zone && zone === this.#settings.preferZone;
+    const isInRegion = region && region === this.#settings.preferRegion;
+    return { weight, distance: isInZone ? 0 : isInRegion ? 1 : 2 };
   }
 
   without(instance: Instance): InstanceList {

@@ -47,6 +47,7 @@ export class Registration implements AsyncDisposable {
   #generation = 0n;
   /** 0 while the instance has to be registered. */
   #lease = 0n;
+  #epoch: bigint | undefined;
   /** A drain waits for this, so that no registration follows it. */
   #registering: Promise<void> = Promise.resolve();
   #closing: Promise<void> | undefined;
@@ -150,8 +151,9 @@ export class Registration implements AsyncDisposable {
   async #renew(): Promise<void> {
     if (this.#lease) {
       const attemptMs = Math.min(this.#ttlMs / 6, this.#members.settings.timeoutMs / 4);
-      const { renewed } = await this.#members.call(Leases.method.renew, { leaseIds: [this.#lease] }, { attemptMs });
-      if (renewed[0]?.state !== RenewalState.UNKNOWN) {
+      const response = await this.#members.call(Leases.method.renew, { leaseIds: [this.#lease] }, { attemptMs });
+      // In a new cluster, the id of the lease may be that of another program.
+      if (response.header?.epoch === this.#epoch && response.renewed[0]?.state !== RenewalState.UNKNOWN) {
         return;
       }
       this.#lease = 0n;
@@ -179,6 +181,7 @@ export class Registration implements AsyncDisposable {
     });
     this.#generation = response.generation;
     this.#lease = response.leaseId;
+    this.#epoch = response.header?.epoch;
   }
 
   /** Fails while a later process has the id, so that two processes do not replace each other in turn. */

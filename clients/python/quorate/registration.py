@@ -22,7 +22,7 @@ from .workers import DRAINED, GENERATION, INCARNATION, LEASE, Group
 logger = logging.getLogger("quorate")
 
 # The positions in the memory that a registration shares with forked processes.
-_CLOSED, _KEEPER, _REGISTERED, _DRAINED = range(4)
+_CLOSED, _KEEPER, _REGISTERED, _DRAINED, _EPOCH = range(5)
 
 # The longest pause between attempts to register in the background, so that a long TTL does not delay the start.
 _RETRY_MAX = 2.5
@@ -246,6 +246,7 @@ class Registration:
             self._takeover = False
             self._state[GENERATION] = generation = int(response["generation"])
             self._state[LEASE] = int(response["leaseId"])
+            self._shared[_EPOCH] = int(response["header"]["epoch"])
             if self._state[DRAINED] and self._group.is_member():
                 # The previous workers have drained the instance, and have not deregistered it.
                 # If an operator has disabled it since, it stays disabled.
@@ -310,7 +311,8 @@ class Registration:
         response = renew(self._cluster, self._state[LEASE], self._ttl)
         self._cluster.rebalance(response["header"])
         renewed = response["renewed"][0]
-        if renewed["state"] != "unknown":
+        # In a new cluster, the id of the lease may be that of another program.
+        if renewed["state"] != "unknown" and int(response["header"]["epoch"]) == self._shared[_EPOCH]:
             return
         if self._shared[_DRAINED] or self._is_replaced():
             logger.warning("the registration of %s has ended", self)

@@ -11,6 +11,8 @@ import java.time.Duration;
 import java.util.Arrays;
 import java.util.HashMap;
 import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
 import java.util.function.Supplier;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
@@ -102,6 +104,11 @@ final class Driver {
                         .ttl(Duration.ofMillis(Long.parseLong(words[4])))
                         .background(System.getenv("BACKGROUND") != null));
             case "deregister" -> registration.close();
+            case "block" ->
+                watch(words[1])
+                        .onChange(list -> new CompletableFuture<>()
+                                .completeOnTimeout(list, 2, TimeUnit.SECONDS)
+                                .join());
             case "delete" -> client.keys().delete(words[1], Keys.ALWAYS);
             default -> throw new IllegalArgumentException("unknown command");
         }

@@ -105,6 +105,8 @@ func execute(command string, words []string) (results []string) {
 		for _, key := range words[1:] {
 			results = append(results, must(watch(words[0]).PickHash(ctx, key)).Id)
 		}
+	case "block":
+		watch(words[0]).OnChange(func([]quorate.Instance) { time.Sleep(2 * time.Second) })
 	case "time":
 		return []string{fmt.Sprint(timePicks(watch(words[0]), words[1] == "hash"))}
 	case "grpc":

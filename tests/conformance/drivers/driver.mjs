@@ -33,6 +33,7 @@ const commands = {
   age: (service) => [watch(service).ageMs / 1000],
   pick: (service, count) => repeat(count, async () => (await watch(service).pick()).id),
   hash: (service, ...keys) => Array.fromAsync(keys, async (key) => (await watch(service).pickHash(key)).id),
+  block: (service) => watch(service).onChange(() => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2000)),
   async time(service, kind) {
     const watched = watch(service);
     const started = performance.now();

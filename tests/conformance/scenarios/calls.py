@@ -1,8 +1,10 @@
 """Calls to the instances of a service, by gRPC and by HTTP."""
 
+import contextlib
 import socket
 import subprocess
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
@@ -12,16 +14,29 @@ from world import BINARY, all_return, each, eventually, scenario
 from .daily import assert_shares
 
 TARGET = "quorate:///backend"
+COMMANDS = (f"grpc {TARGET}", "http backend")
 
 
 class Echo(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+
     def do_POST(self):
         body = self.rfile.read(int(self.headers["Content-Length"]))
+        if self.server.crashes:
+            self.server.shutdown()
+            self.server.socket.close()
+            self.close_connection = True
+            return
         response = (self.server.name if (self.path, body) == ("/echo?x=1", b"hello") else "damaged").encode()
         self.send_response(200)
         self.send_header("Content-Length", str(len(response)))
         self.end_headers()
         self.wfile.write(response)
+
+    def setup(self):
+        super().setup()
+        self.server.connections.append(self.connection)
 
     def log_message(self, *_):
         pass
@@ -50,6 +65,8 @@ class Backend:
         server = type("Server", (ThreadingHTTPServer,), {"address_family": family, "request_queue_size": 128})
         self.http = server((listen.strip("[]"), port + 200), Echo)
         self.http.name = self.name
+        self.http.crashes = False
+        self.http.connections = []
         threading.Thread(target=self.http.serve_forever, args=[0.05], daemon=True).start()
         ports = {"grpc": port, "http": port + 200}
         endpoints = [{"address": host, "port": port, "protocol": protocol} for protocol, port in ports.items()]
@@ -60,6 +77,9 @@ class Backend:
         self.grpc.wait()
         self.http.shutdown()
         self.http.server_close()
+        for connection in self.http.connections:
+            with contextlib.suppress(OSError):
+                connection.shutdown(socket.SHUT_RDWR)
 
 
 def callers(world):
@@ -122,6 +142,8 @@ def calls_reach_host_names_and_ipv6_and_avoid_a_crashed_instance(world):
     wait_for_responders(pairs, backends)
     world.admin("deregister", "backend", "--id", "unresolvable", "--wait")
     backends.pop().kill()
+    # The callers notice that their connections have ended.
+    time.sleep(1)
     wait_for_responders(pairs, backends)
 
     thin = world.drivers(THIN)
@@ -130,6 +152,33 @@ def calls_reach_host_names_and_ipv6_and_avoid_a_crashed_instance(world):
         for target in ("quorate://backend", "quorate:///backend?verison=1"):
             assert "quorate:///SERVICE" in driver.fails("grpc", target, 1).message, driver.language
         assert "other/backend" in driver.fails("grpc", "quorate:///other/backend", 1).message, driver.language
+
+
+@scenario()
+def calls_leave_the_preferred_zone_when_its_instance_crashes(world):
+    world.start_cluster()
+    near = Backend(world, 1, zone="a")
+    far = Backend(world, 2, zone="b")
+    pairs = [(driver, command) for driver in world.drivers(THIN, PREFER_ZONE="a") for command in COMMANDS]
+    for pair in pairs:
+        wait_for_responders([pair], [near])
+    near.kill()
+    for pair in pairs:
+        eventually(lambda pair=pair: succeeds(*pair), True)
+        wait_for_responders([pair], [far])
+
+
+@scenario()
+def request_that_crashes_its_instance_goes_to_no_other(world):
+    world.start_cluster()
+    spare = Backend(world, 1, zone="b")
+    for number, driver in enumerate(world.drivers(THIN, PREFER_ZONE="a"), start=2):
+        crashing = Backend(world, number, zone="a")
+        wait_for_responders([(driver, "http backend")], [crashing])
+        crashing.http.crashes = True
+        driver.fails("http", "backend", 1)
+        world.admin("deregister", "backend", "--id", crashing.id, "--wait")
+        assert driver("http", "backend", 1) == [spare.name]
 
 
 def succeeds(driver, command):

@@ -74,6 +74,18 @@ def no_drain_waits_for_a_program_that_has_ended(world):
     world.admin("key", "put", "watched/a", "1", "--wait", "--wait-timeout", "5s")
 
 
+@scenario()
+def drain_waits_until_the_program_has_applied_it(world):
+    world.start_cluster()
+    for driver in world.drivers(THIN):
+        world.add_instance(driver.language, "a")
+        all_return([driver], f"list {driver.language}", ["a"])
+        driver("block", driver.language)
+        started = time.monotonic()
+        world.admin("drain", driver.language, "--id", "a", "--wait")
+        assert time.monotonic() - started >= 2, driver.language
+
+
 def use_keys(driver):
     key = f"{driver.language}/{time.monotonic_ns()}"
     assert driver("get", key) == []

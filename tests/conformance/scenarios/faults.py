@@ -5,7 +5,7 @@ import signal
 import time
 
 from driver import THIN
-from world import MEMBERS, all_return, each, eventually, scenario
+from world import BINARY, MEMBERS, Quorate, all_return, each, eventually, scenario
 
 
 def start_programs(world, ttl_ms=15000):
@@ -132,6 +132,33 @@ def restore_of_an_older_snapshot(world):
     all_return(drivers, "list web", [*ids, "restored"], seconds=40)
     all_return(drivers, "keys", ["watched/a=old"])
     each(drivers, lambda driver: driver("put", driver.language, "after", 0))
+
+
+@scenario()
+def new_cluster_has_given_the_id_of_the_lease_to_another_program(world):
+    def start_member():
+        addresses = ["--listen-client", world.address(1), "--listen-peer", world.address(1, 7400)]
+        member = world.spawn("member", [BINARY, "server", "--memory", "--bootstrap", *addresses])
+        eventually(lambda: world.run("--endpoints", world.address(1), "status", "--ready", check=False).returncode, 0)
+        world.observer = Quorate(world.address(1))
+        return member
+
+    member = start_member()
+    # The Rust client refuses another cluster.
+    drivers = world.drivers([*THIN, "python"], QUORATE_CREDENTIALS="", QUORATE_ENDPOINTS=world.address(1))
+    ids = each(drivers, lambda driver: driver.register())
+    leases = lease_changes(world)
+    for driver in drivers:
+        driver.process.send_signal(signal.SIGSTOP)
+    member.kill()
+    member.wait()
+    start_member()
+    for number in range(20):
+        world.add_instance("other", number, ttlMs=600_000)
+    assert lease_changes(world).keys() & leases.keys()
+    for driver in drivers:
+        driver.process.send_signal(signal.SIGCONT)
+    eventually(world.registered, ids)
 
 
 @scenario()

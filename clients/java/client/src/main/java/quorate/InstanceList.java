@@ -5,7 +5,6 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import com.dynatrace.hash4j.hashing.Hasher64;
 import com.dynatrace.hash4j.hashing.Hashing;
 import java.util.List;
-import java.util.function.Function;
 import quorate.registry.v1.Instance;
 
 /** One state of a service, prepared for picks. */
@@ -32,16 +31,18 @@ final class InstanceList {
         ids = callable.stream()
                 .map(instance -> instance.getId().getBytes(UTF_8))
                 .toArray(byte[][]::new);
-        List<Instance> nearest = within(options.preferZone, Instance::getZone);
-        if (nearest.isEmpty()) {
-            nearest = within(options.preferRegion, Instance::getRegion);
-        }
-        preferred = new Weighted<>(nearest.isEmpty() ? callable : nearest, Instance::getWeight);
+        preferred = new Weighted<>(callable, this::shareOf);
     }
 
-    InstanceList without(Instance instance) {
+    Weighted.Share shareOf(Instance instance) {
+        boolean isInZone = !options.preferZone.isEmpty() && options.preferZone.equals(instance.getZone());
+        boolean isInRegion = !options.preferRegion.isEmpty() && options.preferRegion.equals(instance.getRegion());
+        return new Weighted.Share(instance.getWeight(), isInZone ? 0 : isInRegion ? 1 : 2);
+    }
+
+    InstanceList without(String id) {
         return new InstanceList(
-                callable.stream().filter(other -> other != instance).toList(), options);
+                callable.stream().filter(other -> !other.getId().equals(id)).toList(), options);
     }
 
     /**
@@ -63,12 +64,6 @@ final class InstanceList {
             }
         }
         return callable.get(best);
-    }
-
-    private List<Instance> within(String place, Function<Instance, String> placeOf) {
-        return callable.stream()
-                .filter(instance -> !place.isEmpty() && place.equals(placeOf.apply(instance)))
-                .toList();
     }
 
     /** Is the logarithm of the members, which is the same on all machines. */

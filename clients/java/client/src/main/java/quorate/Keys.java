@@ -126,10 +126,12 @@ public final class Keys {
             if (error.is("UNAVAILABLE")) {
                 throw new QuorateException("OUTCOME_UNKNOWN", "the write may have taken effect");
             }
-            if (isNew || !error.is("LEASE_NOT_FOUND")) {
+            if (isNew
+                    || !Set.of("LEASE_NOT_FOUND", "KEY_REUSED", "SEQUENCE_TOO_OLD")
+                            .contains(error.reason())) {
                 throw error;
             }
-            // A restore has ended the lease.
+            // The lease belongs to the cluster before a restore.
             leaseUsableUntil = Long.MIN_VALUE;
             return writeNow(method, request);
         }

@@ -226,7 +226,7 @@ final class Members {
         return new SecureRandom().nextLong(1, 1L << 53);
     }
 
-    static void warn(String problem, RuntimeException error) {
+    static void warn(String problem, Throwable error) {
         LOGGER.log(System.Logger.Level.WARNING, problem + ": " + error.getMessage());
     }
 }

@@ -1,11 +1,13 @@
 package quorate;
 
 import io.grpc.Channel;
+import io.grpc.ConnectivityState;
 import io.grpc.NameResolverRegistry;
 import java.util.List;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.TimeUnit;
 
 /**
  * A client of one cluster. It keeps one connection to a member, and moves to another member if that one fails. A
@@ -65,6 +67,10 @@ public final class Quorate implements AutoCloseable {
      * it for each call, because a failover closes it.
      */
     public Channel channel() {
+        Members.Connection connection = members.current();
+        if (connection.channel().getState(false) == ConnectivityState.TRANSIENT_FAILURE) {
+            members.report(connection, QuorateException.unavailable("the connection has failed"));
+        }
         return members.current().channel();
     }
 
@@ -76,7 +82,10 @@ public final class Quorate implements AutoCloseable {
                 .toList();
         closing.forEach(CompletableFuture::join);
         NameResolverRegistry.getDefaultRegistry().deregister(resolver);
-        CompletableFuture.allOf(services.close(), keys.close()).join();
+        // The limit lets a listener close the client.
+        CompletableFuture.allOf(services.close(), keys.close())
+                .completeOnTimeout(null, 2, TimeUnit.SECONDS)
+                .join();
         members.close();
     }
 }

@@ -32,6 +32,8 @@ public final class Registration implements AutoCloseable {
     /** Is 0 while the instance has to be registered. Only the thread that renews uses it. */
     private long lease;
 
+    private long epoch;
+
     Registration(Members members, Spec spec, Consumer<Registration> onClose) {
         this.members = members;
         this.onClose = onClose;
@@ -131,7 +133,9 @@ public final class Registration implements AutoCloseable {
             RenewRequest renew = RenewRequest.newBuilder().addLeaseIds(lease).build();
             RenewResponse response =
                     members.call(LeasesGrpc.getRenewMethod(), renew, timeoutMs, Math.min(ttlMs / 6, timeoutMs / 4));
-            if (response.getRenewed(0).getState() != RenewalState.RENEWAL_STATE_UNKNOWN) {
+            // In a new cluster, the id of the lease may be that of another program.
+            boolean isSameCluster = response.getHeader().getEpoch() == epoch;
+            if (isSameCluster && response.getRenewed(0).getState() != RenewalState.RENEWAL_STATE_UNKNOWN) {
                 return;
             }
             lease = 0;
@@ -155,6 +159,7 @@ public final class Registration implements AutoCloseable {
         RegisterResponse response = members.call(RegistryGrpc.getRegisterMethod(), request.build());
         generation = response.getGeneration();
         lease = response.getLeaseId();
+        epoch = response.getHeader().getEpoch();
     }
 
     private boolean hasSuccessor() {

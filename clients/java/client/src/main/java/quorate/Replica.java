@@ -121,7 +121,6 @@ final class Replica<I, S> {
         if (hasChanged && !isClosed) {
             hasChanged = false;
             publish(prepare.apply(items));
-            settled.complete(null);
         }
         if (received != acknowledged) {
             acknowledged = received;
@@ -141,10 +140,11 @@ final class Replica<I, S> {
 
     private synchronized void publish(S next) {
         state = next;
+        settled.complete(null);
         for (Consumer<S> listener : List.copyOf(listeners)) {
             try {
                 listener.accept(next);
-            } catch (RuntimeException error) {
+            } catch (RuntimeException | Error error) {
                 Members.warn("a listener has failed", error);
             }
         }

@@ -39,9 +39,15 @@ public final class Service implements AutoCloseable {
         return callable(replica.get()).preferred.pick();
     }
 
-    /** Picks like {@link #pick}, and does not block before the first state. */
-    public CompletableFuture<Instance> pickAsync() {
-        return replica.getAsync().thenApply(list -> callable(list).preferred.pick());
+    /**
+     * Picks like {@link #pick}, and does not block before the first state. It returns the instance with the id {@code
+     * avoided}, which may be null, only if there is no other one.
+     */
+    public CompletableFuture<Instance> pickAsync(String avoided) {
+        return replica.getAsync().thenApply(list -> {
+            InstanceList others = avoided == null ? list : list.without(avoided);
+            return callable(others.callable.isEmpty() ? list : others).preferred.pick();
+        });
     }
 
     /**

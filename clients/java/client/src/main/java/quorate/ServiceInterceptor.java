@@ -6,8 +6,11 @@ import java.net.NoRouteToHostException;
 import java.net.UnknownHostException;
 import okhttp3.HttpUrl;
 import okhttp3.Interceptor;
+import okhttp3.MediaType;
 import okhttp3.Request;
+import okhttp3.RequestBody;
 import okhttp3.Response;
+import okio.BufferedSink;
 import quorate.registry.v1.Endpoint;
 import quorate.registry.v1.Instance;
 
@@ -38,19 +41,59 @@ public final class ServiceInterceptor implements Interceptor {
         } catch (QuorateException error) {
             throw new IOException(error.getMessage(), error);
         }
+        TrackedBody body = request.body() == null ? null : new TrackedBody(request.body());
+        Request.Builder direct = request.newBuilder().method(request.method(), body);
         for (int attempt = 1; ; attempt++) {
             Instance instance = list.preferred.pick();
             Endpoint endpoint = Service.endpointOf(instance, url.scheme());
-            HttpUrl.Builder direct =
-                    url.newBuilder().host(endpoint.getAddress()).port(endpoint.getPort());
+            direct.url(url.newBuilder()
+                    .host(endpoint.getAddress())
+                    .port(endpoint.getPort())
+                    .build());
             try {
-                return chain.proceed(request.newBuilder().url(direct.build()).build());
+                return chain.proceed(direct.build());
             } catch (ConnectException | NoRouteToHostException | UnknownHostException error) {
-                list = list.without(instance);
-                if (attempt == CONNECT_ATTEMPTS || list.callable.isEmpty()) {
+                list = list.without(instance.getId());
+                if (attempt == CONNECT_ATTEMPTS || list.callable.isEmpty() || (body != null && body.isSent)) {
                     throw error;
                 }
             }
+        }
+    }
+
+    /** OkHttp connects again after an instance has crashed during a request, and then reports only that failure. */
+    private static final class TrackedBody extends RequestBody {
+        private final RequestBody body;
+        private volatile boolean isSent;
+
+        TrackedBody(RequestBody body) {
+            this.body = body;
+        }
+
+        @Override
+        public MediaType contentType() {
+            return body.contentType();
+        }
+
+        @Override
+        public long contentLength() throws IOException {
+            return body.contentLength();
+        }
+
+        @Override
+        public boolean isOneShot() {
+            return body.isOneShot();
+        }
+
+        @Override
+        public boolean isDuplex() {
+            return body.isDuplex();
+        }
+
+        @Override
+        public void writeTo(BufferedSink sink) throws IOException {
+            isSent = true;
+            body.writeTo(sink);
         }
     }
 }

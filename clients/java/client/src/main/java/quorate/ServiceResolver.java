@@ -87,11 +87,14 @@ final class ServiceResolver extends NameResolver {
     }
 
     private ResolutionResult resultOf(InstanceList list) {
-        Map<InetSocketAddress, Long> weights = new HashMap<>();
-        for (Instance instance : list.preferred.items) {
+        Map<InetSocketAddress, Weighted.Share> weights = new HashMap<>();
+        for (Instance instance : list.callable) {
             Endpoint endpoint = Service.endpointOf(instance, "grpc");
             InetSocketAddress address = InetSocketAddress.createUnresolved(endpoint.getAddress(), endpoint.getPort());
-            weights.merge(address, (long) instance.getWeight(), Long::sum);
+            weights.merge(
+                    address,
+                    list.shareOf(instance),
+                    (one, other) -> new Weighted.Share(one.weight() + other.weight(), one.distance()));
         }
         List<EquivalentAddressGroup> addresses = new ArrayList<>();
         weights.keySet().forEach(address -> addresses.add(new EquivalentAddressGroup(address)));

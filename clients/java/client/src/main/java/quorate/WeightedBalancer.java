@@ -29,7 +29,7 @@ final class WeightedBalancer extends LoadBalancer {
     static final Attributes.Key<Target> TARGET = Attributes.Key.create("quorate-target");
 
     /** The endpoints of a service. The balancer resolves host names, so that a slow name server delays no drain. */
-    record Target(String service, Map<InetSocketAddress, Long> weights, Executor lookups) {}
+    record Target(String service, Map<InetSocketAddress, Weighted.Share> weights, Executor lookups) {}
 
     private final Helper helper;
     private final Map<InetSocketAddress, Child> children = new HashMap<>();

@@ -6,6 +6,7 @@ import org.springframework.cloud.client.ServiceInstance;
 import org.springframework.cloud.client.loadbalancer.DefaultResponse;
 import org.springframework.cloud.client.loadbalancer.Request;
 import org.springframework.cloud.client.loadbalancer.Response;
+import org.springframework.cloud.client.loadbalancer.RetryableRequestContext;
 import org.springframework.cloud.loadbalancer.core.ReactorServiceInstanceLoadBalancer;
 import org.springframework.cloud.loadbalancer.core.ServiceInstanceListSupplier;
 import org.springframework.cloud.loadbalancer.support.LoadBalancerClientFactory;
@@ -24,7 +25,11 @@ record WatchedLoadBalancer(String name, Service service) implements ReactorServi
     @Override
     @SuppressWarnings("rawtypes") // The interface has the raw type.
     public Mono<Response<ServiceInstance>> choose(Request request) {
-        return Mono.fromFuture(service::pickAsync).map(instance -> new DefaultResponse(convert(instance)));
+        ServiceInstance failed = request.getContext() instanceof RetryableRequestContext retry
+                ? retry.getPreviousServiceInstance()
+                : null;
+        return Mono.fromFuture(() -> service.pickAsync(failed == null ? null : failed.getInstanceId()))
+                .map(instance -> new DefaultResponse(convert(instance)));
     }
 
     @Override
@@ -64,8 +69,10 @@ record WatchedLoadBalancer(String name, Service service) implements ReactorServi
                 public Flux<List<ServiceInstance>> get() {
                     return Mono.fromSupplier(balancer.service::instances)
                             .subscribeOn(Schedulers.boundedElastic())
-                            .map(instances ->
-                                    instances.stream().map(balancer::convert).toList())
+                            .map(instances -> instances.stream()
+                                    .filter(instance -> instance.getWeight() > 0)
+                                    .map(balancer::convert)
+                                    .toList())
                             .flux();
                 }
             };
