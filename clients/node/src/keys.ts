@@ -3,6 +3,7 @@ import { type KeyEntry, Keys as KeysService, type WriteKeysResponse } from "./ge
 import { Locks } from "./gen/quorate/registry/v1/locks_pb.js";
 import { KeyWatch } from "./key-watch.js";
 import { type Members, randomId } from "./members.js";
+import { checkFields } from "./options.js";
 
 /** The time for which writes share a lease. It is never renewed, and lapses afterwards. */
 const LEASE_REUSE_MS = 60_000;
@@ -49,7 +50,9 @@ export class Keys {
   }
 
   /** Creates or replaces a key, and returns its revision. A text is stored as UTF-8. */
-  async put(key: string, content: string | Uint8Array, { ifRevision }: Condition = {}): Promise<bigint> {
+  async put(key: string, content: string | Uint8Array, condition: Condition = {}): Promise<bigint> {
+    checkFields("condition", condition, "ifRevision");
+    const { ifRevision } = condition;
     const value = Buffer.from(content);
     const response = await this.#write((requestKey) =>
       this.#members.call(KeysService.method.putKey, { namespace: this.#namespace, key, value, ifRevision, requestKey }),
@@ -58,7 +61,9 @@ export class Keys {
   }
 
   /** Deletes a key, which need not exist. */
-  async delete(key: string, { ifRevision }: Condition = {}): Promise<void> {
+  async delete(key: string, condition: Condition = {}): Promise<void> {
+    checkFields("condition", condition, "ifRevision");
+    const { ifRevision } = condition;
     await this.#write((requestKey) =>
       this.#members.call(KeysService.method.deleteKey, { namespace: this.#namespace, key, ifRevision, requestKey }),
     );

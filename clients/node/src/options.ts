@@ -64,11 +64,7 @@ export function complete(options: Options): Settings {
     timeoutMs: options.timeoutMs ?? 10_000,
     logger: options.logger ?? console,
   };
-  // A mistyped name could otherwise send the token in plain text.
-  const unknown = Object.keys(options).find((name) => !(name in settings));
-  if (unknown !== undefined) {
-    throw invalid(`options: give an object with the fields ${Object.keys(settings).join(", ")}, and not ${unknown}`);
-  }
+  checkFields("options", options, Object.keys(settings).join(" "));
   if (!["true", "false", ""].includes(variable("TLS"))) {
     throw invalid("environment variable QUORATE_TLS: write true or false");
   }
@@ -85,6 +81,18 @@ export function complete(options: Options): Settings {
     throw invalid("timeoutMs: give a whole number above 0");
   }
   return settings;
+}
+
+/** Refuses a mistyped field, which JavaScript would ignore. Spaces separate the `known` names. */
+export function checkFields(name: string, value: unknown, known: string): void {
+  const fields = known.split(" ");
+  if (typeof value !== "object" || value === null || Array.isArray(value)) {
+    throw invalid(`${name}: give an object with some of the fields ${fields.join(", ")}`);
+  }
+  const unknown = Object.keys(value).find((field) => !fields.includes(field));
+  if (unknown !== undefined) {
+    throw invalid(`${name}: the field ${unknown} is unknown; there are ${fields.join(", ")}`);
+  }
 }
 
 /** The name of this host, cut to the length that members accept. */

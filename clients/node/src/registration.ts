@@ -3,7 +3,7 @@ import { hasReason, invalid, messageOf, QuorateError } from "./errors.js";
 import { Leases, RenewalState } from "./gen/quorate/registry/v1/lease_pb.js";
 import { Availability, type CheckSchema, Registry } from "./gen/quorate/registry/v1/registry_pb.js";
 import { type Members, PAUSE_MAX_MS, randomId, sleep } from "./members.js";
-import { HOST_NAME } from "./options.js";
+import { checkFields, HOST_NAME } from "./options.js";
 
 /** Describes an instance. */
 export interface Spec {
@@ -54,6 +54,8 @@ export class Registration implements AsyncDisposable {
 
   /** @internal */
   constructor(members: Members, spec: Spec, onClose: () => void) {
+    const fields = "service port address protocol id owner version region zone weight tags metadata checks";
+    checkFields("instance", spec, `${fields} ttlMs drainTimeoutMs background`);
     this.#members = members;
     this.#spec = structuredClone(spec);
     this.#address = spec.address;

@@ -9,7 +9,7 @@ import {
   type WatchResponseSchema,
 } from "./gen/quorate/registry/v1/watch_pb.js";
 import { type Members, PAUSE_MAX_MS, randomId } from "./members.js";
-import { HOST_NAME } from "./options.js";
+import { checkFields, HOST_NAME } from "./options.js";
 import { InstanceList } from "./pick.js";
 import { Replica } from "./replica.js";
 import { type Freshness, PROGRESS_INTERVAL_MS, type Watcher, WatchStream } from "./stream.js";
@@ -54,6 +54,7 @@ export class ServiceWatcher implements Watcher<typeof WatchRequestSchema, typeof
   }
 
   add(service: string, filter: Filter): ServiceReplica {
+    checkFields("filter", filter, "namespace version zone tags selectors");
     const { settings } = this.#members;
     const replica: ServiceReplica = new Replica(settings, (instances) => {
       const sorted = [...instances.values()].sort((one, other) => (one.id < other.id ? -1 : 1));

@@ -48,6 +48,12 @@ const commands = {
     await client.keys.put(key, value, { ifRevision: revision && BigInt(revision) }),
   ],
   delete: (key) => client.keys.delete(key),
+  mistyped: (kind) =>
+    ({
+      condition: () => client.keys.put("a", "b", { revision: 1n }),
+      filter: () => client.watch("web", "9.0.0"),
+      instance: () => client.register({ service: "web", port: 80, host: "10.0.0.1" }),
+    })[kind](),
   async keys() {
     keyWatch ??= client.keys.watch("watched/");
     return [...(await keyWatch.entries())].map(([key, entry]) => `${key}=${text(entry)}`);

@@ -85,14 +85,15 @@ def spring_boot(world, version):
 
     imported = "--spring.config.import=quorate:"
     old = start("stock", 8001, imported, "--spring.profiles.active=blue", "--quorate.instance.tags=blue,small")
-    start("shop", 8000)
+    # Retries would hide a failed call.
+    start("shop", 8000, "--spring.cloud.loadbalancer.retry.enabled=false")
     eventually(lambda: world.registered("stock") + world.registered("shop"), ["127.0.0.1-8001", "127.0.0.1-8000"], 120)
     assert [get(8001, f"/property/{name}") for name in ("a", "b", "c.d")] == ["1", "3", "größe"]
     assert get(8000, "/property/a") == "unset"
     assert list(world.observer.resolve("stock")[0].tags) == ["blue", "small"]
 
     with load(lambda: (get(8000, "/rest"), get(8000, "/web")), threads=1) as responses:
-        start("stock", 8002)
+        start("stock", 8002, "--server.address=127.0.0.2")
         eventually(lambda: len(world.registered("stock")), 2, 120)
         old.terminate()
         old.wait(60)
@@ -102,6 +103,14 @@ def spring_boot(world, version):
     assert len(world.observer.resolve("stock", any_state=True, linearizable=True)) == 1
     # The namespace has no network card, about which Netty warns.
     assert not re.search(" WARN (?!.*MacAddressUtil)", world.log("stock-8001") + world.log("shop-8000"))
+
+    start("retrying", 8004)
+    mistyped = start("stock", 8005, "--quorate.instance.verison=2")
+    world.add_instance("stock", "crashed", "127.0.0.1", 8009, weight=1000)
+    eventually(lambda: len(world.registered("retrying")), 1, 120)
+    assert {get(8004, "/rest") for _ in range(20)} == {"8002"}
+    assert mistyped.wait(120) == 1
+    assert "quorate.instance.verison" in world.log("stock-8005")
 
     # Without the permission, an application must not start with its defaults.
     world.admin("role", "set", "app", "register default/*", "key-read default/other/*")

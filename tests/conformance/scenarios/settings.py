@@ -54,6 +54,10 @@ def bad_settings_are_refused_with_their_cause_and_without_the_token(world):
         assert driver.fails("register", "web", "0.0.0.0", 80, 15000).reason == "INVALID_ARGUMENT", driver.language
 
     each(drivers, check)
+    # In the other languages, such mistakes do not run.
+    for driver in filter(lambda driver: driver.language == "node", drivers):
+        for kind in ("condition", "filter", "instance"):
+            assert driver.fails("mistyped", kind).message.startswith(f"{kind}: ")
     world.add_instance("web", "a")
     all_return(drivers, "list web", ["a"])
 

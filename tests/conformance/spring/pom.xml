@@ -28,6 +28,11 @@
       <artifactId>spring-boot-starter-webflux</artifactId>
     </dependency>
     <dependency>
+      <groupId>org.springframework.retry</groupId>
+      <artifactId>spring-retry</artifactId>
+      <version>2.0.12</version>
+    </dependency>
+    <dependency>
       <groupId>quorate</groupId>
       <artifactId>${starter}</artifactId>
       <version>0.5.0</version>

@@ -1,6 +1,5 @@
 package quorate;
 
-import com.google.common.base.Throwables;
 import io.grpc.Metadata;
 import io.grpc.Status;
 import java.util.Objects;
@@ -52,10 +51,13 @@ public final class QuorateException extends RuntimeException {
             default -> "UNAVAILABLE";
         };
         String reason = Objects.requireNonNullElse(trailers == null ? null : trailers.get(REASON), fallback);
-        String cause = status.getCause() == null ? "" : ": " + Throwables.getRootCause(status.getCause());
         // Netty describes its pipeline in further lines.
-        return new QuorateException(
-                reason, Objects.toString(status.getDescription(), reason).split("\n", 2)[0] + cause);
+        StringBuilder message = new StringBuilder(
+                Objects.toString(status.getDescription(), reason).split("\n", 2)[0]);
+        for (Throwable cause = status.getCause(); cause != null; cause = cause.getCause()) {
+            message.append(": ").append(cause.getMessage());
+        }
+        return new QuorateException(reason, message.toString());
     }
 
     /** Describes a bad setting. Hides a token that was given in place of another value. */

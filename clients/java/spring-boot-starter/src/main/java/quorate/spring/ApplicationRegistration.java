@@ -1,5 +1,6 @@
 package quorate.spring;
 
+import java.net.InetAddress;
 import java.util.Map;
 import org.springframework.boot.context.event.ApplicationReadyEvent;
 import org.springframework.boot.context.properties.bind.Binder;
@@ -12,6 +13,7 @@ import org.springframework.core.env.Environment;
 import org.springframework.util.StringUtils;
 import quorate.Quorate;
 import quorate.Registration;
+import quorate.Spec;
 
 /** Registers the web server when the application is ready, and drains it before anything else stops. */
 final class ApplicationRegistration {
@@ -43,7 +45,14 @@ final class ApplicationRegistration {
         }
         boolean hasTls = environment.getProperty("server.ssl.enabled", Boolean.class, true)
                 && Binder.get(environment).bind("server.ssl", Map.class).isBound();
-        registration = client.register(instance.spec(name, port).protocol(hasTls ? "https" : "http"));
+        Spec spec = instance.spec(name, port).protocol(hasTls ? "https" : "http");
+        InetAddress bound = Binder.get(environment)
+                .bind("server.address", InetAddress.class)
+                .orElse(null);
+        if (instance.address().isEmpty() && bound != null && !bound.isAnyLocalAddress()) {
+            spec.address(bound.getHostAddress());
+        }
+        registration = client.register(spec);
     }
 
     /** Precedes the graceful shutdown of the server, and the executors that refuse tasks after this event. */

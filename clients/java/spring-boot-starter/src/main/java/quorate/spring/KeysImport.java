@@ -58,7 +58,8 @@ public final class KeysImport
     @Override
     public List<Folders> resolveProfileSpecific(
             ConfigDataLocationResolverContext context, ConfigDataLocation location, Profiles profiles) {
-        if (!context.getBinder().bind("quorate.enabled", Boolean.class).orElse(true)) {
+        QuorateProperties properties = QuorateProperties.bind(context.getBinder());
+        if (!properties.enabled()) {
             return List.of();
         }
         List<String> prefixes = new ArrayList<>();
@@ -74,7 +75,7 @@ public final class KeysImport
         } else {
             prefixes.add(given.endsWith("/") ? given : given + "/");
         }
-        return List.of(new Folders(prefixes, QuorateProperties.bind(context.getBinder()), location.isOptional()));
+        return List.of(new Folders(prefixes, properties, location.isOptional()));
     }
 
     @Override

@@ -3,13 +3,18 @@ package quorate.spring;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
+import org.springframework.boot.context.properties.bind.BindHandler;
+import org.springframework.boot.context.properties.bind.Bindable;
 import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.boot.context.properties.bind.DefaultValue;
+import org.springframework.boot.context.properties.bind.handler.NoUnboundElementsBindHandler;
+import org.springframework.boot.context.properties.source.UnboundElementsSourceFilter;
 import quorate.Options;
 import quorate.Spec;
 
 /** The properties below {@code quorate}. {@link Options} and {@link Spec} describe them. */
 record QuorateProperties(
+        @DefaultValue("true") boolean enabled,
         String credentials,
         @DefaultValue List<String> endpoints,
         String token,
@@ -53,7 +58,9 @@ record QuorateProperties(
     }
 
     static QuorateProperties bind(Binder binder) {
-        return binder.bindOrCreate("quorate", QuorateProperties.class);
+        // Refuses a mistyped name. The environment has further variables with this prefix.
+        BindHandler strict = new NoUnboundElementsBindHandler(BindHandler.DEFAULT, new UnboundElementsSourceFilter());
+        return binder.bindOrCreate("quorate", Bindable.of(QuorateProperties.class), strict);
     }
 
     Options options() {
