@@ -53,6 +53,10 @@ fn from_variables(variables: Variables<'_>) -> Result<Builder, Error> {
         (None, None) => Builder::new(),
     };
     if let Some(text) = text(variables, ENDPOINTS)? {
+        // The error of the parser would quote the token.
+        if text.contains("qrt_") {
+            return Err(invalid(ENDPOINTS, &format!("it has a token, which belongs in {TOKEN}")));
+        }
         let urls = MemberUrl::parse_list(&text);
         builder = builder.urls(urls.map_err(|problem| invalid(ENDPOINTS, &problem.to_string()))?);
     }

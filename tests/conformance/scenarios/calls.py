@@ -4,7 +4,6 @@ import contextlib
 import socket
 import subprocess
 import threading
-import time
 from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
@@ -142,8 +141,8 @@ def calls_reach_host_names_and_ipv6_and_avoid_a_crashed_instance(world):
     wait_for_responders(pairs, backends)
     world.admin("deregister", "backend", "--id", "unresolvable", "--wait")
     backends.pop().kill()
-    # The callers notice that their connections have ended.
-    time.sleep(1)
+    # One call may still be sent on a connection that has ended.
+    each(pairs, lambda pair: [succeeds(*pair) for _ in range(40)])
     wait_for_responders(pairs, backends)
 
     thin = world.drivers(THIN)
