@@ -150,7 +150,7 @@ def shop_is_deployed_under_load_while_a_member_is_killed(world):
 
 @scenario()
 def one_command_starts_the_shop(world):
-    command = [sys.executable, ROOT / "examples/shop/run", "--no-build"]
+    command = [sys.executable, ROOT / "examples/shop/start", "--no-build"]
     process = world.spawn("shop", command, {"QUORATE_BINARY": BINARY})
     eventually(lambda: "paid for tea in EUR" in world.log("shop"), True, 120)
     process.terminate()
