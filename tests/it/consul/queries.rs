@@ -99,7 +99,7 @@ async fn results_follow_the_query_the_service_and_the_order_of_origins() {
     let found = assert_finds(&cluster, "db", &["10.2.0.1"]).await;
     assert_eq!(json!([found["Datacenter"], found["Failovers"]]), json!(["west", 1]));
 
-    let failover = json!({"Datacenters": ["none"], "NearestN": 1});
+    let failover = json!({"Datacenters": ["west"], "NearestN": 1});
     let nearest = json!({"Name": "db", "Service": {"Service": "db", "Near": "_agent", "Failover": failover}});
     put_ok(&api, &path, nearest).await;
     assert_finds(&cluster, "db", &["10.1.0.1"]).await;

@@ -26,7 +26,7 @@ use quorate_tls::{ClientConfig, Identity, Roots, ServerName, TlsError};
 use serde::de::DeserializeOwned;
 use tokio::{task::unconstrained, time::timeout};
 
-use self::pace::{Pace, is_rate_limit};
+use self::pace::{Attempts, Pace};
 pub(crate) use self::stream::Head;
 use crate::{ConsulOptions, Error, Side};
 
@@ -147,12 +147,15 @@ impl Api {
             .body(body.to_owned())
             .map_err(|error| self.refusal(&error.to_string()))?;
         let limit = self.options.timeout + wait;
-        let mut attempts = self.pace.attempts();
+        // A write does not wait, because the claim of its mirror could end meanwhile.
+        let mut attempts = (request.method() == Method::GET).then(|| self.pace.attempts());
         let result = loop {
-            attempts.wait().await;
+            if let Some(attempts) = &mut attempts {
+                attempts.wait().await;
+            }
             let result = timeout(limit, Box::pin(self.exchange(request.clone()))).await;
-            let is_limited = matches!(&result, Ok(Ok(it)) if is_rate_limit(it.status, &it.body));
-            if !(is_limited && attempts.slow_down()) {
+            let is_limited = matches!(&result, Ok(Ok(it)) if it.status == StatusCode::TOO_MANY_REQUESTS);
+            if !(is_limited && attempts.as_ref().is_some_and(Attempts::slow_down)) {
                 break result;
             }
         };

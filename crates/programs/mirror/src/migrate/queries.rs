@@ -57,13 +57,13 @@ impl Migration {
             }
             if query.has_nearest() && !other_datacenters.is_empty() {
                 let advice = "NearestN fails over to standby mirrors in the order of their names, and not of their \
-                              distances: run a mirror for each datacenter, and list the near ones in Datacenters";
+                              distances: run a mirror for each datacenter, and list all in Datacenters instead";
                 note(Verdict::Step, advice);
             }
             if query.near().is_some() {
                 note(
                     Verdict::Step,
-                    "Near only puts the instances of its node first, and not in DNS",
+                    "Near only puts the instances of its node first: not in DNS, and not with `_ip`",
                 );
             }
             if query.selects_nodes() {

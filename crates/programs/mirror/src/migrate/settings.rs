@@ -90,7 +90,7 @@ impl Migration {
 
 /// Whether the version or the edition has no such list, or has turned it off. Any other failure may hide elements.
 fn lacks_feature(head: &Head) -> bool {
-    matches!(head.status.as_u16(), 400 | 404 | 405 | 501) || head.problem.contains("must be enabled")
+    matches!(head.status.as_u16(), 404 | 501) || head.problem.contains("must be enabled")
 }
 
 /// The settings that change the responses of Consul and that Quorate lacks, with their advice.

@@ -88,27 +88,25 @@ impl Query {
         }
     }
 
-    /// Members know no distances, so the origins for `NearestN` follow the listed ones, in the order of their names.
+    /// The origins for `NearestN` precede the listed ones. Members know no distances, and order them by their names.
     fn search_order(&self, own: &str, instances: &[ResolvedInstance]) -> Vec<String> {
         let mut datacenters = vec![own.to_owned()];
         // The own datacenter always has members.
         if self.selects_members() {
             return datacenters;
         }
-        for name in &self.datacenters {
-            let name = name.to_ascii_lowercase();
-            if !datacenters.contains(&name) {
-                datacenters.push(name);
-            }
-        }
+        let listed: Vec<String> = self.datacenters.iter().map(|it| it.to_ascii_lowercase()).collect();
         let origins = instances.iter().filter_map(ResolvedInstance::origin);
         let standbys: BTreeSet<&str> = origins.filter(|it| it.standby).map(|it| it.name.as_str()).collect();
         let unlisted = standbys
             .into_iter()
             .map(str::to_owned)
-            .filter(|it| !datacenters.contains(it));
-        let nearest: Vec<String> = unlisted.take(self.nearest_count).collect();
-        datacenters.extend(nearest);
+            .filter(|it| !listed.contains(it));
+        for name in unlisted.take(self.nearest_count).chain(listed.iter().cloned()) {
+            if !datacenters.contains(&name) {
+                datacenters.push(name);
+            }
+        }
         datacenters
     }
 

@@ -1,67 +1,45 @@
-//! Slows requests down when Consul limits their rate. All clients of a server share that limit.
+//! Slows reads down when Consul limits their rate. All clients of a server share that limit.
 
 use std::{cell::Cell, time::Duration};
 
-use http::StatusCode;
 use tokio::time::{Instant, sleep_until};
 
-/// The time between requests after the first refusal. Each further one doubles it.
+/// The time between reads after the first refusal. Each further one doubles it.
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
-const INTERVAL_MAX: Duration = Duration::from_secs(2);
+const INTERVAL_MAX: Duration = Duration::from_millis(250);
 
-/// The interval is halved after this time without a refusal. It is long, so that other clients keep part of the limit.
-const RECOVERY: Duration = Duration::from_secs(30);
+/// Each read shortens the interval by this factor: slowly, so that other clients keep part of the limit.
+const RECOVERY: f64 = 0.99;
 
-/// The attempts of one request: enough to reach the longest interval.
-const ATTEMPTS_MAX: u32 = 10;
+/// The time for which one read is repeated.
+const PATIENCE: Duration = Duration::from_secs(15);
 
-/// The pace of all requests to one server.
-#[derive(Debug)]
+/// The pace of all reads from one server.
+#[derive(Debug, Default)]
 pub(super) struct Pace {
     interval: Cell<Duration>,
-    changed_at: Cell<Instant>,
-    /// The earliest start of the next request.
-    next_at: Cell<Instant>,
+    slowdowns: Cell<u64>,
+    /// The earliest start of the next read.
+    next_at: Cell<Option<Instant>>,
 }
 
-/// The attempts of one request.
+/// The attempts of one read.
 pub(super) struct Attempts<'a> {
     pace: &'a Pace,
-    count: u32,
-    /// The interval with which the last attempt was planned.
-    interval: Duration,
-}
-
-/// Consul responds with 503 to a write that only its leader can execute.
-pub(super) fn is_rate_limit(status: StatusCode, body: &[u8]) -> bool {
-    status == StatusCode::TOO_MANY_REQUESTS
-        || status == StatusCode::SERVICE_UNAVAILABLE && String::from_utf8_lossy(body).contains("rate limit")
+    deadline: Instant,
+    /// The number of slowdowns when the last attempt was planned.
+    slowdowns: u64,
 }
 
 // === impl Pace ===
-
-impl Default for Pace {
-    fn default() -> Self {
-        Self {
-            interval: Cell::default(),
-            changed_at: Cell::new(Instant::now()),
-            next_at: Cell::new(Instant::now()),
-        }
-    }
-}
 
 impl Pace {
     pub(super) fn attempts(&self) -> Attempts<'_> {
         Attempts {
             pace: self,
-            count: 0,
-            interval: Duration::ZERO,
+            deadline: Instant::now() + PATIENCE,
+            slowdowns: 0,
         }
-    }
-
-    fn set_interval(&self, interval: Duration) {
-        self.interval.set(interval);
-        self.changed_at.set(Instant::now());
     }
 }
 
@@ -71,26 +49,27 @@ impl Attempts<'_> {
     /// Waits for the turn of the next attempt.
     pub(super) async fn wait(&mut self) {
         let pace = self.pace;
-        if pace.changed_at.get().elapsed() >= RECOVERY {
-            let half = pace.interval.get() / 2;
-            pace.set_interval(if half < INTERVAL_MIN { Duration::ZERO } else { half });
+        self.slowdowns = pace.slowdowns.get();
+        let interval = pace.interval.get();
+        if interval < INTERVAL_MIN / 2 {
+            return;
         }
-        self.count += 1;
-        self.interval = pace.interval.get();
-        if !self.interval.is_zero() {
-            let at = pace.next_at.get().max(Instant::now());
-            pace.next_at.set(at + self.interval);
-            sleep_until(at).await;
-        }
+        pace.interval.set(interval.mul_f64(RECOVERY));
+        let now = Instant::now();
+        let at = pace.next_at.get().map_or(now, |at| at.max(now));
+        pace.next_at.set(Some(at + interval));
+        sleep_until(at).await;
     }
 
     /// Records that Consul has refused the attempt, and returns whether to try again.
     pub(super) fn slow_down(&self) -> bool {
-        // Concurrent requests that were planned with the same interval count as one refusal.
-        if self.interval == self.pace.interval.get() {
-            (self.pace).set_interval((2 * self.interval).clamp(INTERVAL_MIN, INTERVAL_MAX));
+        let pace = self.pace;
+        // Concurrent reads that were planned at the same pace count as one refusal.
+        if self.slowdowns == pace.slowdowns.get() {
+            pace.slowdowns.set(self.slowdowns + 1);
+            pace.interval.update(|it| (2 * it).clamp(INTERVAL_MIN, INTERVAL_MAX));
         }
-        self.count < ATTEMPTS_MAX
+        Instant::now() < self.deadline
     }
 }
 
@@ -100,43 +79,49 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test(start_paused = true)]
-    async fn requests_complete_at_a_limit_and_leave_part_of_it() {
+    /// Returns the seconds that 500 reads take, and the number of refusals.
+    async fn read_all(accepts: impl Fn(Duration, u128) -> bool) -> (u64, u32) {
         let pace = Pace::default();
         let started = Instant::now();
         let accepted = Cell::new(0);
         let refused = Cell::new(0);
-        // The limit is 20 requests a second, after a burst of 200.
-        let request = async |_| {
+        let read = async |_| {
             let mut attempts = pace.attempts();
             loop {
                 attempts.wait().await;
-                if accepted.get() < 200 + started.elapsed().as_millis() / 50 {
+                if accepts(started.elapsed(), accepted.get()) {
                     return accepted.update(|count| count + 1);
                 }
                 refused.update(|count| count + 1);
                 assert!(attempts.slow_down());
             }
         };
-        stream::iter(0..500).for_each_concurrent(8, request).await;
-        let seconds = started.elapsed().as_secs();
-        assert!((20..40).contains(&seconds), "{seconds}");
-        assert!(refused.get() < 50, "{refused:?}");
+        stream::iter(0..500).for_each_concurrent(8, read).await;
+        (started.elapsed().as_secs(), refused.get())
     }
 
     #[tokio::test(start_paused = true)]
-    async fn lasting_refusal_ends_a_request_and_the_pace_recovers() {
+    async fn reads_complete_at_a_limit_with_few_refusals() {
+        // The limit is 20 reads a second, after a burst of 200.
+        let (seconds, refused) = read_all(|elapsed, accepted| accepted < 200 + elapsed.as_millis() / 50).await;
+        assert!(seconds < 30 && refused < 50, "{seconds} s, {refused} refusals");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn reads_recover_from_an_overload_by_other_clients() {
+        let (seconds, _) = read_all(|elapsed, _| elapsed > Duration::from_secs(5)).await;
+        assert!(seconds < 40, "{seconds} s");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn lasting_refusal_ends_a_read() {
         let pace = Pace::default();
+        let started = Instant::now();
         let mut attempts = pace.attempts();
         attempts.wait().await;
         while attempts.slow_down() {
             attempts.wait().await;
         }
-        assert_eq!(pace.interval.get(), INTERVAL_MAX);
-        for _ in 0..8 {
-            tokio::time::sleep(RECOVERY).await;
-            pace.attempts().wait().await;
-        }
-        assert_eq!(pace.interval.get(), Duration::ZERO);
+        assert_eq!(started.elapsed().as_secs(), PATIENCE.as_secs());
     }
 }

@@ -7,7 +7,7 @@ use http::{Method, Request, StatusCode, header::HOST};
 use http_body_util::BodyExt as _;
 use tokio::{task::unconstrained, time::timeout};
 
-use super::{Api, BoxError, Connection, describe, is_rate_limit, quote};
+use super::{Api, BoxError, Connection, describe, quote};
 use crate::Error;
 
 /// The further time for each part of a response. Consul encodes a whole list before it sends the first byte.
@@ -43,7 +43,7 @@ impl Api {
         loop {
             attempts.wait().await;
             let head = Box::pin(self.stream_once(&request, &mut sink)).await?;
-            if !(is_rate_limit(head.status, head.problem.as_bytes()) && attempts.slow_down()) {
+            if !(head.status == StatusCode::TOO_MANY_REQUESTS && attempts.slow_down()) {
                 return Ok(head);
             }
         }

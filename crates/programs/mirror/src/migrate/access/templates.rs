@@ -25,7 +25,7 @@ pub(super) fn of(links: &Links) -> impl Iterator<Item = Result<Template<'_>, Str
     services.chain(nodes).map(Ok).chain(templated)
 }
 
-/// The other templates are those of the service mesh, or have rules that differ between versions.
+/// The other templates are those of the service mesh.
 fn templated(policy: &TemplatedPolicy) -> Result<Template<'_>, String> {
     let datacenters = policy.datacenters.as_deref().unwrap_or_default();
     let name = policy.template_variables.as_ref().map_or("", |it| it.name.as_str());
@@ -43,6 +43,10 @@ fn templated(policy: &TemplatedPolicy) -> Result<Template<'_>, String> {
         "builtin/service" if !name.is_empty() => Ok(service(name, datacenters)),
         "builtin/node" if !name.is_empty() => Ok(node(name, datacenters)),
         "builtin/dns" => Ok(for_all("dns", &[reads("node"), reads("service"), reads("query")])),
+        "builtin/nomad-client" => {
+            let rules = [reads("agent"), reads("key"), reads("node"), writes("service")];
+            Ok(for_all("nomad-client", &rules))
+        }
         "builtin/nomad-server" => {
             let rules = [writes("acl"), reads("agent"), reads("node"), writes("service")];
             Ok(for_all("nomad-server", &rules))

@@ -28,12 +28,14 @@ public final class KeysImport
     /** The prefixes of one import. Later ones take precedence. */
     public static final class Folders extends ConfigDataResource {
         private final List<String> prefixes;
+        private final String required;
         private final QuorateProperties properties;
         private final boolean isOptional;
 
-        Folders(List<String> prefixes, QuorateProperties properties, boolean isOptional) {
+        Folders(List<String> prefixes, String required, QuorateProperties properties, boolean isOptional) {
             super(isOptional);
             this.prefixes = prefixes;
+            this.required = required;
             this.properties = properties;
             this.isOptional = isOptional;
         }
@@ -64,27 +66,29 @@ public final class KeysImport
         }
         List<String> prefixes = new ArrayList<>();
         String given = location.getNonPrefixedValue(SCHEME);
+        String required = given.endsWith("/") ? given : given + "/";
         if (given.isEmpty()) {
             String name = context.getBinder()
                     .bind("spring.application.name", String.class)
                     .orElse("application");
+            required = "config/" + name + "/";
             for (String folder : List.of("config/application", "config/" + name)) {
                 prefixes.add(folder + "/");
                 profiles.getAccepted().forEach(profile -> prefixes.add(folder + "," + profile + "/"));
             }
         } else {
-            prefixes.add(given.endsWith("/") ? given : given + "/");
+            prefixes.add(required);
         }
-        return List.of(new Folders(prefixes, properties, location.isOptional()));
+        return List.of(new Folders(prefixes, required, properties, location.isOptional()));
     }
 
     @Override
     public ConfigData load(ConfigDataLoaderContext context, Folders folders) {
         Map<String, Object> values = new LinkedHashMap<>();
         try (Quorate client = Quorate.connect(folders.properties.options())) {
+            // Fails if the token may not read this folder. A watch would only leave its keys out.
+            client.keys().get(folders.required);
             for (String prefix : folders.prefixes) {
-                // Fails if the token may not read the folder, whose keys a watch would only leave out.
-                client.keys().get(prefix);
                 client.keys().watch(prefix).entries().forEach((key, entry) -> {
                     String name = key.substring(prefix.length()).replace('/', '.');
                     values.put(name, entry.getValue().toStringUtf8());
