@@ -57,7 +57,7 @@ pub struct ChannelBuilder {
 /// let channel = client.channel(&"greeter".parse()?).policy(Policy::RoundRobin).open();
 /// let greeter = GreeterClient::new(channel);
 /// // The same, with the default settings:
-/// let greeter = GreeterClient::new(client.connect("quorate://greeter")?);
+/// let greeter = GreeterClient::new(client.connect("quorate:///greeter")?);
 /// # Ok(())
 /// # }
 /// ```

@@ -166,7 +166,7 @@ fn connect_with_token() -> Outcome {
 
 async fn call(cluster: &Client) -> Outcome {
     let client = cluster;
-    let channel = client.connect("quorate://greeter")?;
+    let channel = client.connect("quorate:///greeter")?;
     channel.close().await;
     Ok(())
 }
