@@ -37,7 +37,7 @@ def bad_settings_are_refused_with_their_cause_and_without_the_token(world):
         ("endpoints", {"QUORATE_ENDPOINTS": token}),
         ("endpoints", {"QUORATE_ENDPOINTS": "127.0.0.1:73000"}),
         ("http://", {"QUORATE_CREDENTIALS": world.credentials, "QUORATE_ENDPOINTS": "http://127.0.0.1:7301"}),
-        ("token", {"QUORATE_ENDPOINTS": "127.0.0.1:7301", "QUORATE_TOKEN": f"Bearer {token}"}),
+        ("token", {"QUORATE_ENDPOINTS": "127.0.0.1:7301", "QUORATE_TOKEN": f"{token}\n{token}"}),
         ("quorate_tls", {"QUORATE_TLS": "yes"}),
     ]
     # As an editor on Windows saves it.
