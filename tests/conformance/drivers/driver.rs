@@ -1,5 +1,4 @@
 //! The driver of the Rust client. `driver.py` in the directory above describes the commands.
-#![expect(clippy::print_stdout, reason = "the responses go to the standard output")]
 
 use std::{collections::BTreeMap, env, error::Error, io};
 

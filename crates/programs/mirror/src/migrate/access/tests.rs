@@ -289,8 +289,8 @@ fn templated_policies_have_the_rules_of_their_templates() {
 
 #[test]
 fn rule_for_workload_identities_grants_nothing() {
-    let rules = "identity_prefix \"\" { policy = \"write\"\n intentions = \"write\" }\nkey \"a\" { policy = \"read\" }";
-    let roles = translate(&[rules]).unwrap().roles;
+    let text = "identity_prefix \"\" { policy = \"write\"\n intentions = \"write\" }\nkey \"a\" { policy = \"read\" }";
+    let roles = translate(&[text]).unwrap().roles;
     assert_eq!([granted(&roles, "service", "web"), granted(&roles, "key", "a")], [0, 1]);
 }
 
