@@ -78,13 +78,17 @@ def wrong_token_and_wrong_ca_are_named(world):
 @scenario()
 def expired_token_is_replaced_without_a_restart(world):
     world.start_cluster()
-    world.create_credentials(world.credentials, "--expires-after", "20s")
     drivers = world.drivers()
     ids = each(drivers, lambda driver: driver.register(ttl_ms=6000))
     all_return(drivers, "list web", ids)
     all_return(drivers, "keys", [])
     each(drivers, lambda driver: driver("put", driver.language, 1))
-    time.sleep(45)
+    # Only now, because a busy machine may need long to start the programs.
+    first_token = json.loads(world.credentials.read_text())["token"].split("_")[1]
+    world.create_credentials(world.credentials, "--expires-after", "10s")
+    time.sleep(2)
+    world.admin("token", "revoke", first_token)
+    time.sleep(33)
     assert set(each(drivers, lambda driver: driver.fails("get", "a").reason)) == {"UNAUTHENTICATED"}
     assert all(each(drivers, lambda driver: driver("list", "web"))), "the last state stays"
 

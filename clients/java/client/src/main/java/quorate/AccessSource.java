@@ -2,10 +2,7 @@ package quorate;
 
 import io.grpc.CallCredentials;
 import io.grpc.Metadata;
-import java.io.File;
-import java.util.List;
 import java.util.concurrent.Executor;
-import java.util.stream.Stream;
 
 /** Reads the files again while the client runs, so that tokens and CAs can be replaced. Adds the token to calls. */
 final class AccessSource extends CallCredentials {
@@ -17,7 +14,6 @@ final class AccessSource extends CallCredentials {
     private final Options options;
     private Access last;
     private long readAt = Members.now();
-    private List<Long> modifiedAt = List.of();
     private String lastProblem = "";
 
     AccessSource(Options options) {
@@ -31,18 +27,12 @@ final class AccessSource extends CallCredentials {
             return last;
         }
         readAt = Members.now();
-        // Parsing the same files again would be much of the work of an idle client.
-        List<Long> times = Stream.of(
-                        options.credentials, options.tokenFile, options.caFile, options.certFile, options.keyFile)
-                .map(path -> new File(path).lastModified())
-                .toList();
         try {
-            Access next = times.equals(modifiedAt) ? last : Access.read(options);
+            Access next = Access.read(options);
             Options.require(
                     next.usesTls() == last.usesTls(),
                     "credentials file: a change between TLS and plain text needs a restart");
             last = next;
-            modifiedAt = times;
             lastProblem = "";
         } catch (QuorateException error) {
             if (!error.getMessage().equals(lastProblem)) {
