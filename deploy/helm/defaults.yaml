@@ -25,6 +25,11 @@ tls:
 access:
   adminSecret: ""
   peerNetworkIsPrivate: false
+logins:
+  enabled: false
+  rules:
+    - register ${kubernetes.io/namespace}/${kubernetes.io/serviceaccount/name}
+    - read ${kubernetes.io/namespace}/*
 dns:
   enabled: false
   tokenSecret: ""

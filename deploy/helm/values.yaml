@@ -58,6 +58,15 @@ access:
   # Allows adminSecret without tls.peerSecret, because only members can reach port 7400.
   peerNetworkIsPrivate: false
 
+# Pods use the projected tokens of their service accounts, with the audience `quorate`: see docs/logins.md.
+# Turning this off leaves the issuer: run `quorate issuer delete kubernetes`.
+logins:
+  enabled: false
+  # What each service account may do: by default, register the service with its name, in its namespace.
+  rules:
+    - register ${kubernetes.io/namespace}/${kubernetes.io/serviceaccount/name}
+    - read ${kubernetes.io/namespace}/*
+
 # Each `tokenSecret` below has the key `token`. A Job stores this token in Quorate, with a role of its own.
 # Without one, the chart generates the token, unless you set access.adminSecret.
 

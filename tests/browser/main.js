@@ -14,7 +14,7 @@ const tests = modules
 const browser = await launch();
 
 async function run(test) {
-  const context = await browser.newContext({ viewport: { width: 1400, height: 900 } });
+  const context = await browser.newContext({ viewport: { width: 1400, height: 900 }, ignoreHTTPSErrors: true });
   const [clusters, tabs] = [[], []];
   const keep = (list, item) => list.push(item) && item;
   try {

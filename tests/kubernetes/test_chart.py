@@ -23,6 +23,7 @@ ALL_OPTIONS = {
     "consul": {"enabled": True, "tokenSecret": "consul", "rules": ["read */*", "register default/*"]},
     "eureka": {"enabled": True, "tokenSecret": "eureka", "rules": ["read default/*", "register default/*"]},
     "xds": {"enabled": True, "service": SERVICE},
+    "logins": {"enabled": True},
     "backup": {"enabled": True, "every": "1h30m", "keep": 5, "tokenSecret": "backup", "storage": {"className": "slow"}},
     "serviceMonitor": {"enabled": True, "labels": {"release": "prometheus"}, "tokenSecret": "metrics"},
     "prometheusRule": {"enabled": True, "labels": {"release": "prometheus"}, "without": ["QuorateGuardRaised"]},

@@ -28,6 +28,7 @@ mod guard;
 mod key;
 mod lease;
 mod lock;
+mod logins;
 mod member;
 mod migrate;
 mod mirror;
@@ -67,6 +68,7 @@ pub(crate) use key::{
 };
 pub(crate) use lease::{LeaseArgs, LeaseListArgs, LeaseShowArgs, LeaseVerb};
 pub(crate) use lock::{LockArgs, LockBreakArgs, LockListArgs, LockRunArgs, LockVerb};
+pub(crate) use logins::{ApplyArgs, ExportArgs, IssuerArgs, IssuerVerb, LoginArgs, SubjectArgs};
 pub(crate) use member::{
     AddArgs, CanStopArgs, DemoteArgs, KeepArgs, MemberArgs, MemberRefArgs, MemberVerb, PromoteArgs, ReplaceArgs,
     TransferLeaderArgs, UpdateArgs,
@@ -75,11 +77,11 @@ pub(crate) use migrate::{MigrateArgs, MigrateVerb};
 pub(crate) use mirror::{MirrorArgs, MirrorRunArgs, MirrorVerb, RemoteAddress, RemoteArgs};
 pub(crate) use operator::{
     AnyOverride, OverrideArgs, OverrideClearArgs, OverrideListArgs, OverrideSetArgs, OverrideVerb, ServiceArgs,
-    ServiceMetricsArgs, ServiceSetArgs, ServiceShowArgs, ServiceVerb,
+    ServiceMetricsArgs, ServiceSetArgs, ServiceShowArgs, ServiceVerb, parse_share,
 };
 pub(crate) use paths::with_home_in_paths;
 pub(crate) use pick::PickArgs;
-pub(crate) use quota::{QuotaArgs, QuotaSetArgs, QuotaVerb, UsageArgs};
+pub(crate) use quota::{QuotaArgs, QuotaSetArgs, QuotaVerb, UsageArgs, size};
 pub(crate) use read::{InstancesArgs, ReadArgs, ResolveArgs, ServicesArgs};
 pub(crate) use register::RegisterArgs;
 pub(crate) use run::RunArgs;
@@ -330,6 +332,26 @@ pub(crate) enum ClientVerb {
     Role(RoleArgs),
     /// Check, enforce or open access to the cluster.
     Access(AccessArgs),
+    /// Log in with the OpenID Connect provider of your company.
+    ///
+    /// Later commands with the same endpoints use the login, unless they have a token, credentials or the secret.
+    Login(LoginArgs),
+    /// Forget the login for these endpoints.
+    Logout,
+    /// Show the identity, the roles and the expiry of the own token.
+    ///
+    /// Exits with 1 if the token is refused, and shows the reason and the claims of a JWT.
+    Whoami,
+    /// List the issuers of JWTs, or block their subjects.
+    ///
+    /// `quorate apply` creates issuers.
+    Issuer(IssuerArgs),
+    /// Set roles, issuers, quotas and the settings of services from files.
+    ///
+    /// It checks all files, and shows its plan before the first change.
+    Apply(ApplyArgs),
+    /// Write the files for `quorate apply`.
+    Export(ExportArgs),
 }
 
 /// Identifies an instance.
@@ -509,7 +531,7 @@ fn wait_time(text: &str) -> Result<Propagate, String> {
     Propagate::from_ms(ms).map_err(|problem| problem.to_string())
 }
 
-fn lease_ttl(text: &str) -> Result<LeaseTtl, String> {
+pub(crate) fn lease_ttl(text: &str) -> Result<LeaseTtl, String> {
     LeaseTtl::try_from(duration::parse(text)?).map_err(|problem| problem.to_string())
 }
 

@@ -14,7 +14,7 @@ use crate::{
     failure::Failure,
     usage::one_line_error,
 };
-pub(crate) use file::{ContextFile, Options};
+pub(crate) use file::{ContextFile, Options, file_path};
 
 /// The options that a context can have. Each is a key in the file, and the id of a flag.
 const OPTIONS: [&str; 9] = [

@@ -25,11 +25,24 @@ const GROUPS: &[(&str, &[&str])] = &[
         "Manage the cluster",
         &["member", "transfer-leader", "upgrade", "snapshot", "quota", "bench"],
     ),
-    ("Secure the cluster", &["secret", "token", "role", "access", "tls"]),
+    (
+        "Secure the cluster",
+        &["secret", "token", "role", "issuer", "access", "tls"],
+    ),
+    ("Keep access and settings in files", &["apply", "export"]),
     ("Connect other systems", &["mirror", "migrate", "xds"]),
     (
         "Set up this command",
-        &["context", "completion", "manual", "version", "help"],
+        &[
+            "login",
+            "logout",
+            "whoami",
+            "context",
+            "completion",
+            "manual",
+            "version",
+            "help",
+        ],
     ),
 ];
 
@@ -70,6 +83,10 @@ const EXAMPLES: &[&str] = &[
     "secret create quorate.secret",
     "token create --role web --credentials web.json",
     "token create --role admin --expires-after 1h",
+    "issuer block company alice@example.com --wait",
+    "login --device",
+    "apply ./access --prune --dry-run",
+    "export ./access",
     "migrate check consul://10.0.0.2:8500 --remote-token-file consul.token",
     "migrate copy consul://10.0.0.2:8500 --dry-run",
     "xds bootstrap envoy --out envoy.json",

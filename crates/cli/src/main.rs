@@ -8,6 +8,7 @@ mod help;
 mod output;
 mod runtime;
 mod signals;
+mod stored_login;
 mod supervisor;
 mod tls;
 mod usage;

@@ -28,6 +28,7 @@ mod json_id;
 mod key;
 mod lease;
 mod load_figures;
+mod logins;
 mod member_names;
 mod members;
 mod messages;
@@ -74,6 +75,7 @@ pub(crate) use key::{
 };
 pub(crate) use lease::{KeepAliveView, LeaseView, LeasesView, SessionsEndedView};
 pub(crate) use load_figures::LoadFiguresView;
+pub(crate) use logins::{CallerView, ChangedView, IssuersView, PlanView, StepView};
 pub(crate) use member_names::{has_member_names, member_label, set_member_names};
 pub(crate) use members::{
     CanStopView, CatchUpView, LeaderTransferredView, MemberAddedView, MemberChangedView, MemberRemovedView,

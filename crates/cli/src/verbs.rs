@@ -3,6 +3,7 @@
 mod access;
 mod agent;
 mod all_members;
+mod apply;
 mod bench;
 mod change;
 mod context;
@@ -50,6 +51,7 @@ use crate::{
     failure::Failure,
     output::{self, View},
     runtime::run_on_this_thread,
+    stored_login::StoredLogin,
 };
 
 /// The longest delay of the output of a successful command, for the names of the members.
@@ -91,7 +93,11 @@ fn run_client_verb(global: GlobalArgs, verb: ClientVerb) -> Result<ExitCode, Fai
     {
         return Ok(ExitCode::SUCCESS);
     }
-    let context = Context::open(global)?;
+    let context = if matches!(verb, ClientVerb::Login(_) | ClientVerb::Logout) {
+        Context::without_login(global)?
+    } else {
+        Context::open(global)?
+    };
     run_on_this_thread(context.run(verb))
 }
 
@@ -148,7 +154,12 @@ struct Context {
 // === impl Context ===
 
 impl Context {
-    fn open(global: GlobalArgs) -> Result<Self, Failure> {
+    fn open(mut global: GlobalArgs) -> Result<Self, Failure> {
+        StoredLogin::add_to(&mut global)?;
+        Self::without_login(global)
+    }
+
+    fn without_login(global: GlobalArgs) -> Result<Self, Failure> {
         quorate_server::misspelled_client_variables()
             .iter()
             .for_each(output::print_message);
@@ -208,6 +219,12 @@ impl Context {
             ClientVerb::Token(args) => access::token(self, &args).await,
             ClientVerb::Role(args) => access::role(self, &args).await,
             ClientVerb::Access(args) => access::access(self, &args).await,
+            ClientVerb::Login(args) => Box::pin(access::login(self, &args)).await,
+            ClientVerb::Logout => access::logout(&self.global),
+            ClientVerb::Whoami => access::whoami(self).await,
+            ClientVerb::Issuer(args) => Box::pin(access::issuer(self, &args)).await,
+            ClientVerb::Apply(args) => Box::pin(apply::apply(self, &args)).await,
+            ClientVerb::Export(args) => Box::pin(apply::export(self, &args)).await,
         };
         result.map(|()| ExitCode::SUCCESS)
     }

@@ -21,6 +21,7 @@ mod access;
 mod batch;
 mod governance;
 mod leases;
+mod logins;
 mod members;
 mod mirrors;
 mod operator;

@@ -10,7 +10,7 @@ use std::{
 use http::{HeaderMap, HeaderName, HeaderValue, header::AUTHORIZATION};
 use parking_lot::Mutex;
 use quorate_files::{display_path, read_text};
-use quorate_model::{MemberAddress, Owner};
+use quorate_model::{JWT_LEN_MAX, MemberAddress, Owner};
 use tokio::time::Instant;
 
 use crate::{Error, access_file::AccessFile};
@@ -20,9 +20,6 @@ pub(crate) const READ_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The shortest text that members accept as a token.
 const LEN_MIN: usize = 32;
-
-/// The longest text: far longer than tokens are, and far below the limit for headers.
-const LEN_MAX: usize = 1_024;
 
 /// The header with the name under which members record the lookups of a client.
 const CLIENT_ID: HeaderName = HeaderName::from_static("quorate-client-id");
@@ -203,8 +200,8 @@ pub(crate) fn parse_token(text: &str) -> Result<HeaderValue, &'static str> {
     if text.len() < LEN_MIN {
         return Err("it has fewer than 32 characters; copy it completely");
     }
-    if text.len() > LEN_MAX {
-        return Err("it has more than 1,024 characters");
+    if text.len() > JWT_LEN_MAX {
+        return Err("it has more than 12,288 characters");
     }
     if !text.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
         return Err("it has several lines, or characters other than ASCII");
@@ -231,7 +228,7 @@ mod tests {
             "s3cret".to_owned(),
             format!("{secret}\n{secret}"),
             format!("{secret}é"),
-            "s3cret".repeat(200),
+            "s3cret".repeat(2_100),
         ] {
             let error = Credentials::new(Some(TokenSource::Text(text))).unwrap_err().to_string();
             assert!(!error.contains("s3cret"), "{error}");

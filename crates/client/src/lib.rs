@@ -252,18 +252,19 @@ pub use lease_keeper::KeepAliveState;
 pub use register_options::RegisterOptions;
 pub use registration::{LostReason, Registration, RegistrationBuilder, RegistrationState};
 pub use response::{
-    AccessReport, AccessStatus, Caller, CallerEdge, Callers, CatchUp, CheckReported, ClusterResponse, Deregistered,
-    EnforcementSet, EventAuthor, EventKind, Explained, GuardDropped, GuardRaised, GuardState, Header, HostChanged,
-    HostInstance, InstanceUpdated, Instances, Laggard, LaggingSession, Leader, LeaderTransferred, LeaseGranted,
-    LeaseRevoked, LeaseState, LeaseStatus, LimitUsage, ListenerSecurity, Member, MemberAdded, MemberChanged,
-    MemberDetails, MemberList, MemberObservation, MemberRemoved, MemberVersion, NameSource, NamedUsage,
-    NamespaceSummary, Observation, OriginStatus, OverrideCleared, OverrideSet, OverrideState, Overrides, PastInstances,
-    PeerSecurity, Picked, PreparedQuery, Problem, ProcessStatus, Propagation, QueryPut, Quota, QuotaCleared,
-    QuotaLimits, QuotaSet, RefusedCaller, RefusedCallers, RefusedCopy, RegisterChange, Registered, Renewed, Role,
-    RoleDeleted, RoleReplaced, RoleSet, SecurityStatus, SelfTest, ServiceConfig, ServiceConfigured, ServiceEvent,
-    ServiceMetrics, ServiceSummary, SessionsEnded, SilentMember, Status, TargetRole, Timeline, TimelineGap,
-    TokenCreated, TokenRevoked, TokenState, TokenStored, TokenUsage, TrafficTarget, UpgradeFinished, UpgradeStatus,
-    Usage, UsageReport, Verdict, VersionOverrideState, XdsClient, XdsRejection, ZoneSurvival,
+    AccessReport, AccessStatus, Caller, CallerEdge, Callers, CatchUp, Changed, CheckReported, ClusterResponse,
+    Deregistered, EnforcementSet, EventAuthor, EventKind, Explained, GuardDropped, GuardRaised, GuardState, Header,
+    HostChanged, HostInstance, InstanceUpdated, Instances, IssuerState, Laggard, LaggingSession, Leader,
+    LeaderTransferred, LeaseGranted, LeaseRevoked, LeaseState, LeaseStatus, LimitUsage, ListenerSecurity,
+    LoginProvider, Member, MemberAdded, MemberChanged, MemberDetails, MemberList, MemberObservation, MemberRemoved,
+    MemberVersion, NameSource, NamedUsage, NamespaceSummary, ObjectSource, Observation, OriginStatus, OverrideCleared,
+    OverrideSet, OverrideState, Overrides, PastInstances, PeerSecurity, Picked, PreparedQuery, Problem, ProcessStatus,
+    Propagation, QueryPut, Quota, QuotaCleared, QuotaLimits, QuotaSet, RefusedCaller, RefusedCallers, RefusedCopy,
+    RegisterChange, Registered, Renewed, Role, RoleDeleted, RoleReplaced, RoleSet, SecurityStatus, SelfTest,
+    ServiceConfig, ServiceConfigured, ServiceEvent, ServiceMetrics, ServiceSummary, SessionsEnded, SilentMember,
+    Status, TargetRole, Timeline, TimelineGap, TokenCreated, TokenRevoked, TokenState, TokenStored, TokenUsage,
+    TrafficTarget, UpgradeFinished, UpgradeStatus, Usage, UsageReport, Verdict, VersionOverrideState, XdsClient,
+    XdsRejection, ZoneSurvival,
 };
 pub use service_cache::{CacheBuilder, CacheState, ServiceCache};
 pub use service_channel::{ChannelBuilder, INSTANCE_WAIT_DEFAULT, ServiceChannel, ServiceUri};

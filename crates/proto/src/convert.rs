@@ -21,6 +21,7 @@ pub(crate) mod field;
 mod filter;
 mod guard;
 mod instance;
+mod issuer;
 pub(crate) mod keys;
 mod labels;
 mod operator;
@@ -36,6 +37,7 @@ pub use explanation::*;
 pub use field::FieldContext;
 pub use guard::*;
 pub use instance::instance_to_wire;
+pub use issuer::{issuer, issuer_to_wire};
 pub use keys::*;
 pub use operator::*;
 pub(crate) use {

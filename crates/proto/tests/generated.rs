@@ -17,7 +17,7 @@ use prost_types::FileDescriptorSet;
 #[path = "generated/elements.rs"]
 mod elements;
 
-const FILES: [&str; 17] = [
+const FILES: [&str; 19] = [
     "quorate/registry/v1/registry.proto",
     "quorate/registry/v1/lease.proto",
     "quorate/registry/v1/watch.proto",
@@ -31,6 +31,8 @@ const FILES: [&str; 17] = [
     "quorate/cluster/v1/mirrors.proto",
     "quorate/cluster/v1/quotas.proto",
     "quorate/cluster/v1/queries.proto",
+    "quorate/cluster/v1/logins.proto",
+    "quorate/cluster/v1/sources.proto",
     "quorate/peer/v1/peer.proto",
     "quorate/peer/v1/probes.proto",
     "quorate/peer/v1/timeline.proto",

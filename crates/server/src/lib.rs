@@ -41,6 +41,7 @@ pub use listener::{BindError, BoundTcpListener, DnsSockets, Listener};
 pub use node::{Disk, Node, NodeError, Parts, Runtimes};
 pub use process::run;
 pub use quorate_consensus::{MemberInfo, SavedMember, SnapshotPieces, SnapshotSummary, TargetRole};
+pub use quorate_registry::check_listed_keys;
 pub use quorate_storage::{DataDir, SNAPSHOT_FORMAT, StorageEngine};
 pub use quorate_timeline::MemoryFiles;
 pub use readiness::probe_readiness;

@@ -67,7 +67,11 @@ spec:
       # The configuration file is part of the pod, so that a wrong setting does not reach the members in older pods.
       annotations: {{ merge (dict "quorate.io/settings" $settings) (default dict .Values.podAnnotations) | toJson }}
     spec:
+      {{- if .Values.logins.enabled }}
+      {{- include "quorate.podWithAccount" (list . "-member") | nindent 6 }}
+      {{- else }}
       {{- include "quorate.pod" . | nindent 6 }}
+      {{- end }}
       terminationGracePeriodSeconds: 30
       affinity:
         podAntiAffinity:

@@ -46,7 +46,6 @@ export class Cluster {
   /** The token of the requests of `call`. */
   token = "";
   #stops = [];
-  /** The data of separate servers. */
   #directory = "";
 
   /** With 0 nodes, the test starts each with `serve`. */
@@ -69,8 +68,33 @@ export class Cluster {
     return cluster;
   }
 
-  #run(program, args) {
-    const child = spawn(program, args, { stdio: ["ignore", "pipe", "pipe"] });
+  /** For the data of separate servers, and the files of commands. */
+  directory() {
+    if (!this.#directory) {
+      this.#directory = mkdtempSync(`${tmpdir()}/quorate-browser-`);
+      this.#stops.push(() => rmSync(this.#directory, { recursive: true }));
+    }
+    return this.#directory;
+  }
+
+  onStop(stop) {
+    this.#stops.push(stop);
+  }
+
+  /** Starts a command of a user without a token. Its `output` collects both streams. */
+  command(args, variables = {}) {
+    const env = { PATH: process.env.PATH, HOME: this.directory(), QUORATE_ENDPOINTS: this.url(), ...variables };
+    const child = Object.assign(this.#run(BINARY, args, { env, cwd: this.directory() }), { output: "" });
+    for (const stream of [child.stdout, child.stderr]) {
+      stream.on("data", (text) => {
+        child.output += text;
+      });
+    }
+    return child;
+  }
+
+  #run(program, args, options = {}) {
+    const child = spawn(program, args, { stdio: ["ignore", "pipe", "pipe"], ...options });
     const exited = once(child, "exit");
     this.#stops.push(() => child.kill() && exited);
     return child;
@@ -82,12 +106,8 @@ export class Cluster {
    * @returns {() => Promise<unknown>} Kills the process, and waits for its end.
    */
   serve(member, name, flags) {
-    if (!this.#directory) {
-      this.#directory = mkdtempSync(`${tmpdir()}/quorate-browser-`);
-      this.#stops.push(() => rmSync(this.#directory, { recursive: true }));
-    }
     const listeners = [`--listen-client=127.0.0.1:${this.base + member}`, `--listen-peer=${this.peer(member)}`];
-    const args = ["server", `--name=${name}`, `--data-dir=${this.#directory}/${name}`, "--log-level=error"];
+    const args = ["server", `--name=${name}`, `--data-dir=${this.directory()}/${name}`, "--log-level=error"];
     const child = spawn(BINARY, [...args, ...listeners, ...flags], { stdio: ["ignore", "ignore", "inherit"] });
     const exited = once(child, "exit");
     const kill = async () => child.kill("SIGKILL") && exited;

@@ -7,6 +7,7 @@ mod consul_keys;
 mod dns_clients;
 #[cfg(feature = "long")]
 mod from_creation;
+mod logins;
 mod matrix;
 pub(super) mod mirrors;
 mod quotas;

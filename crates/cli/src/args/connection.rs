@@ -116,6 +116,22 @@ impl ConnectionArgs {
         self.secret_file = Some(file.to_owned());
     }
 
+    /// Authenticates with the token in this file.
+    pub(crate) fn use_token_file(&mut self, file: PathBuf) {
+        self.token_file = Some(file);
+    }
+
+    /// The file with the token, if that comes from one.
+    pub(crate) fn token_file(&self) -> Option<&PathBuf> {
+        given(self.token_file.as_ref())
+    }
+
+    /// Whether there is a token, a credentials file or the secret.
+    pub(crate) fn has_identity(&self) -> Result<bool, Failure> {
+        let has_credentials = given(self.credentials_file.as_ref()).is_some();
+        Ok(has_credentials || self.uses_secret() || self.token()?.is_some())
+    }
+
     /// Whether there is an option for TLS, or a token.
     pub(crate) fn has_options(&self) -> Result<bool, Failure> {
         let has_credentials = given(self.credentials_file.as_ref()).is_some();

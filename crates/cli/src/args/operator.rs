@@ -308,7 +308,7 @@ fn milliseconds(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-fn parse_share(text: &str) -> Result<GuardShare, String> {
+pub(crate) fn parse_share(text: &str) -> Result<GuardShare, String> {
     let number = text.strip_suffix('%').unwrap_or(text);
     let percent = number
         .parse()

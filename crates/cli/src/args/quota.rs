@@ -56,7 +56,7 @@ pub(crate) struct QuotaSetArgs {
     pub(crate) bytes: Option<u64>,
 }
 
-fn size(text: &str) -> Result<u64, &'static str> {
+pub(crate) fn size(text: &str) -> Result<u64, &'static str> {
     let size: ByteSize = text.parse().map_err(|_| "expected a size such as 32MiB")?;
     Ok(size.as_u64())
 }

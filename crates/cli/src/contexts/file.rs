@@ -27,20 +27,25 @@ pub(crate) struct ContextFile {
     document: DocumentMut,
 }
 
+/// The path of the file. Absent if the user has no home directory.
+pub(crate) fn file_path() -> Option<PathBuf> {
+    let variable = |name| {
+        env::var_os(name)
+            .filter(|value| !value.is_empty())
+            .map(quorate_files::expand_home)
+    };
+    let directory = variable("XDG_CONFIG_HOME").or_else(|| Some(env::home_dir()?.join(".config")));
+    variable("QUORATE_CONTEXTS_FILE").or_else(|| Some(directory?.join("quorate/contexts.toml")))
+}
+
 // === impl ContextFile ===
 
 impl ContextFile {
     /// Reads the file. A file in a directory that the user cannot enter counts as missing: `sudo -u` may keep the home
     /// directory of another user.
     pub(crate) fn read() -> Result<Self, Failure> {
-        let variable = |name| {
-            env::var_os(name)
-                .filter(|value| !value.is_empty())
-                .map(quorate_files::expand_home)
-        };
-        let directory = variable("XDG_CONFIG_HOME").or_else(|| Some(env::home_dir()?.join(".config")));
         let mut file = Self {
-            path: variable("QUORATE_CONTEXTS_FILE").or_else(|| Some(directory?.join("quorate/contexts.toml"))),
+            path: file_path(),
             document: DocumentMut::new(),
         };
         let Some(path) = file.path.as_deref().filter(|path| path.exists()) else {

@@ -1,12 +1,15 @@
 //! Commands for access control: tokens, roles and their enforcement.
 
 mod credentials;
+mod logins;
 mod members;
 mod token_file;
 
-use std::path::Path;
+use std::{path::Path, time::Duration};
 
 use quorate_client::{ClusterResponse, SetEnforcement, model::Role};
+
+use quorate_model::Revision;
 
 use super::{Context, all_members::member_list};
 use crate::{
@@ -20,6 +23,7 @@ use crate::{
         TokenStoredView, TokensView,
     },
 };
+pub(super) use logins::{issuer, login, logout, whoami};
 use token_file::TokenFile;
 
 pub(super) async fn token(context: &Context, args: &TokenArgs) -> Result<(), Failure> {
@@ -87,15 +91,31 @@ async fn revoke_token(context: &Context, args: &TokenRevokeArgs) -> Result<(), F
     if !response.value.existed {
         return Err(Failure::NotFound(format!("token {id} not found")));
     }
-    let Some(timeout) = args.timeout() else {
+    wait_until_refused(
+        context,
+        "the token is revoked",
+        response.header.revision,
+        args.timeout(),
+    )
+    .await
+}
+
+/// With a timeout, waits until all members have applied the revision at which `done` became true.
+async fn wait_until_refused(
+    context: &Context,
+    done: &str,
+    revision: Revision,
+    timeout: Option<Duration>,
+) -> Result<(), Failure> {
+    let Some(timeout) = timeout else {
         return Ok(());
     };
-    let missing = members::wait_until_applied(context, response.header.revision, timeout).await?;
+    let missing = members::wait_until_applied(context, revision, timeout).await?;
     if missing.is_empty() {
         return Ok(());
     }
     Err(Failure::Unavailable(format!(
-        "the token is revoked, but {} may still accept it: no confirmation within the time of --wait-timeout",
+        "{done}, but {} may still accept it: no confirmation within the time of --wait-timeout",
         member_list(&missing)
     )))
 }

@@ -40,6 +40,10 @@ pub struct AccessReport {
     pub key_rules: Vec<KeyRule>,
     /// The rules for mirrors that apply to the client.
     pub mirror_rules: Vec<MirrorRule>,
+    /// The issuer and the subject of the client's JWT. Both are empty unless it has a valid signature.
+    pub identity: (String, String),
+    /// When the client's token expires, in wall-clock milliseconds since the Unix epoch.
+    pub expires_at_ms: Option<u64>,
 }
 
 /// The protection of a member's peer port, which is not subject to access control.
@@ -206,11 +210,15 @@ impl TryFrom<pb::CheckAccessResponse> for ClusterResponse<AccessReport> {
         let key_rules = key_rules.field("key_rules")?;
         let mirror_rules: Result<_, InvalidValue> = message.mirror_rules.iter().map(|rule| rule.parse()).collect();
         let mirror_rules = mirror_rules.field("mirror_rules")?;
+        let identity = (message.issuer.clone(), message.subject.clone());
+        let expires_at_ms = message.expires_at_ms;
         let response = ClusterResponse::<AccessStatus>::try_from(message)?;
         Ok(response.map(|status| AccessReport {
             status,
             key_rules,
             mirror_rules,
+            identity,
+            expires_at_ms,
         }))
     }
 }

@@ -5,7 +5,7 @@ use quorate_model::FeatureLevel;
 use quorate_state::applied_entry::{Author, ExchangeCause, LeaderCause};
 
 /// The cause of an entry without a command.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Cause {
     /// Absent for a membership change.
     pub(crate) leader: Option<LeaderCause>,
@@ -80,21 +80,24 @@ impl Causes {
     }
 
     pub(crate) fn of_change(&self) -> Cause {
-        self.lock().change
+        self.lock().change.clone()
     }
 
     /// Records why the leadership of `term` ends. The end of a process does not hide its earlier hand-over.
     pub(crate) fn note_end(&self, term: u64, cause: Cause) {
         let is_hand_over = cause.leader != Some(LeaderCause::ProcessEnded);
         let end = &mut self.lock().end;
-        if end.is_none_or(|(known, _)| known < term || (known == term && is_hand_over)) {
+        if end
+            .as_ref()
+            .is_none_or(|(known, _)| *known < term || (*known == term && is_hand_over))
+        {
             *end = Some((term, cause));
         }
     }
 
     /// Why the leadership of `term`, or a later one, has ended.
     pub(crate) fn end_of(&self, term: u64) -> Option<Cause> {
-        let (known, cause) = self.lock().end?;
+        let (known, cause) = self.lock().end.clone()?;
         (known >= term).then_some(cause)
     }
 

@@ -54,7 +54,7 @@ impl EntryCodec<TypeConfig> for Codec {
             log_id: (&entry.log_id).into(),
             payload,
         };
-        match (entry.payload.wall_ms, entry.payload.cause) {
+        match (entry.payload.wall_ms, entry.payload.cause.clone()) {
             (0, None) => encode(&stored),
             (wall_ms, cause) => encode_as(TIMED_SCHEMA, &(stored, wall_ms, encode_cause(cause))),
         }

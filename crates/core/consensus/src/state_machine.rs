@@ -202,7 +202,7 @@ impl StateMachine {
         };
         let current = self.membership.membership();
         let leader_id = entry.log_id.leader_id;
-        let cause = entry.payload.cause.unwrap_or_default();
+        let cause = entry.payload.cause.clone().unwrap_or_default();
         // The first entry of a cluster has no leader.
         let previous = self.last_applied.map(|last| last.leader_id).filter(|id| id.term > 0);
         let leader = (next.is_none() && previous != Some(leader_id)).then(|| LeaderChange {
@@ -222,8 +222,8 @@ impl StateMachine {
             stepped_from_ms,
             expired_tokens: expired_tokens.to_vec(),
             follows_restore: entry.log_id.index == 1 && revision.get() > 1,
-            author: cause.author,
             token: cause.author.token(&self.state),
+            author: cause.author,
             leader: leader.map(Box::new),
             members: members.filter(|it| it.before != it.after).map(Box::new),
             ..AppliedEntry::default()

@@ -28,7 +28,11 @@ impl FeatureLevel {
     /// | 5 | members check the host of a service that the Consul API registers without a check |
     /// | 5 | a rollback in steps is checked as a whole, and keeps the versions that it needs |
     /// | 5 | the cluster records the time of its last backup; a full disk is a cause of leaders and exchanges |
+    /// | 5 | issuers of JWTs, entries that name the identity of a JWT, and the sources of objects |
     pub const NEWEST: Self = Self(5);
+
+    /// The level from which the state has issuers, and the sources of objects.
+    pub const LOGINS: Self = Self(5);
 
     /// The level from which all members can run the [check of a host](crate::Check::of_host).
     pub const HOST_CHECKS: Self = Self(5);

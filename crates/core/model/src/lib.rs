@@ -29,6 +29,7 @@ mod member_address;
 mod member_name;
 mod member_url;
 mod names;
+mod object_name;
 pub mod old_rules;
 mod origin;
 mod override_target;
@@ -60,9 +61,10 @@ pub mod prepared_query;
 pub mod time_text;
 
 pub use access::{
-    AnyPermission, AnyRule, ClusterAction, MirrorPermission, MirrorRule, Permission, ReadableServices, Role,
-    RoleCondition, Rule, RuleAction, RuleKind, ServiceAction, ServicePattern, TOKEN_PREFIX, Token, TokenHash, TokenId,
-    TokenSecret, TokenText, VisibleTarget,
+    AnyPermission, AnyRule, Binding, BindingParts, Claims, ClusterAction, ISSUERS_MAX, Issuer, IssuerParts,
+    JWT_LEN_MAX, JwtIdentity, JwtProblem, KEYS_PER_ISSUER_MAX, KeyOrigin, MirrorPermission, MirrorRule, Permission,
+    ReadableServices, Role, RoleCondition, Rule, RuleAction, RuleKind, ServiceAction, ServicePattern, TOKEN_PREFIX,
+    Token, TokenHash, TokenId, TokenSecret, TokenText, VisibleTarget, is_jwt,
 };
 pub use address::{Address, AddressKind};
 pub use change::{Changes, GuardChange, GuardNotice, InstanceChange, Resync};
@@ -96,10 +98,11 @@ pub use member_address::{MemberAddress, split_list};
 pub use member_name::{MemberLabel, MemberName, MemberNames, MemberRef};
 pub use member_url::{MemberUrl, UrlScheme};
 pub use names::{
-    BodyText, CaPem, CheckName, CheckOutput, GrpcServiceName, HeaderName, HeaderValue, InstanceId, MetadataKey,
-    MetadataValue, NamePrefix, NamespaceName, OverrideReason, Owner, ProbePath, ProtocolName, RegionName, RequestBody,
-    RequestMethod, RoleName, ServiceName, Tag, TokenDescription, Version, ZoneName,
+    BodyText, CaPem, CheckName, CheckOutput, GrpcServiceName, HeaderName, HeaderValue, InstanceId, IssuerName,
+    MetadataKey, MetadataValue, NamePrefix, NamespaceName, OverrideReason, Owner, ProbePath, ProtocolName, RegionName,
+    RequestBody, RequestMethod, RoleName, ServiceName, SourceName, Subject, Tag, TokenDescription, Version, ZoneName,
 };
+pub use object_name::ObjectName;
 pub use origin::{CopyChange, Origin, OriginFilter, OriginName};
 pub use override_target::{AnyOverrideTarget, VersionEffect, VersionTarget};
 pub use overrides::{ExpiresAfter, Override, OverrideKind, OverrideKinds, OverrideSpec, OverrideTarget};

@@ -329,6 +329,21 @@ name! {
 }
 
 name! {
+    /// Name of an issuer of JWTs.
+    IssuerName, "issuer name", SHORT_NAME
+}
+
+name! {
+    /// The name of a person or a workload at its issuer.
+    Subject, "subject", REASON
+}
+
+name! {
+    /// Name of a set of files for `quorate apply`.
+    SourceName, "source name", SHORT_NAME
+}
+
+name! {
     /// Note about a token for operators. May be empty.
     TokenDescription, "description of a token", DESCRIPTION
 }

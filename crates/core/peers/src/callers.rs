@@ -6,8 +6,8 @@ use async_recursion::async_recursion as boxed;
 use futures::future::BoxFuture;
 use quorate_consensus::peer_network::{ChannelPurpose, IdentifiedChannel, MESSAGE_LEN_MAX, Malformed, describe};
 use quorate_model::{
-    MemberId, NamespaceName, PageRequest, ReadableServices, ServiceKey, ServiceName, ServicePattern, TokenId, Version,
-    WatchScope,
+    IssuerName, MemberId, NamespaceName, PageRequest, ReadableServices, ServiceKey, ServiceName, ServicePattern,
+    TokenId, Version, WatchScope,
 };
 use quorate_proto::peer::{
     self as pb, callers_client::CallersClient, list_callers_response::Record, report_tokens_response::Use,
@@ -92,6 +92,9 @@ pub trait CallerHandler: Send + Sync + 'static {
 
     /// Returns what this member knows about tokens.
     fn token_report(&self) -> TokenReport;
+
+    /// Fetches the keys of these issuers, as far as that is allowed now.
+    fn refresh_keys(&self, issuers: Vec<IssuerName>) -> BoxFuture<'static, ()>;
 }
 
 // === impl CallerQuery ===
@@ -147,6 +150,15 @@ impl PeerClient {
         })
     }
 
+    /// Asks the leader to fetch the keys of these issuers, and waits for that. The caller limits the time.
+    #[boxed]
+    pub async fn refresh_keys(self, leader: MemberId, issuers: Vec<IssuerName>) -> Option<()> {
+        let issuers = issuers.into_iter().map(String::from).collect();
+        let mut client = self.callers_client(leader)?;
+        let response = client.refresh_keys(pb::RefreshKeysRequest { issuers }).await;
+        response.ok().map(drop)
+    }
+
     fn callers_client(&self, member: MemberId) -> Option<CallersClient<IdentifiedChannel>> {
         let channel = self.channel(member, ChannelPurpose::Requests).ok()?;
         Some(CallersClient::new(channel).max_decoding_message_size(MESSAGE_LEN_MAX))
@@ -168,6 +180,15 @@ impl pb::callers_server::Callers for CallersService {
         let records = self.0.caller_records(query, operable).await;
         let records = records.ok_or_else(|| Status::unavailable("the member is shutting down"))?;
         Ok(Response::new(records_to_wire(records)))
+    }
+
+    async fn refresh_keys(
+        &self,
+        request: Request<pb::RefreshKeysRequest>,
+    ) -> Result<Response<pb::RefreshKeysResponse>, Status> {
+        let issuers: Result<_, _> = request.get_ref().issuers.iter().map(|name| parse(name)).collect();
+        self.0.refresh_keys(issuers?).await;
+        Ok(Response::new(pb::RefreshKeysResponse {}))
     }
 
     async fn report_tokens(

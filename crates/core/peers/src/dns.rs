@@ -82,7 +82,7 @@ impl pb::dns_server::Dns for DnsService {
 fn query_to_wire(query: DnsQuery) -> pb::ForwardDnsRequest {
     let token_id = match query.sender {
         Some(Sender::Token(id)) => Some(id.get()),
-        Some(Sender::Administrator) | None => None,
+        Some(Sender::Administrator | Sender::Jwt(_)) | None => None,
     };
     pb::ForwardDnsRequest {
         message: query.message,

@@ -89,6 +89,7 @@ impl Gate {
 
     /// Encodes `command`, with its authorization. Returns an error if it does not fit in a log entry.
     fn encode(&self, command: &Command, access: Authorization) -> Result<Bytes, Error> {
+        let counted = access.clone();
         let bytes = command.encode_authorized(access).map_err(not_encodable)?;
         let is_transaction = command.is_transaction();
         let max = if is_transaction {
@@ -99,7 +100,7 @@ impl Gate {
         if bytes.len() <= max {
             return Ok(bytes);
         }
-        let len = bytes.len() - access.uncounted_len();
+        let len = bytes.len() - counted.uncounted_len();
         if len > max {
             return Err(Error::TooLarge { len, max });
         }

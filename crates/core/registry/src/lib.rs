@@ -50,8 +50,10 @@ mod watches;
 pub use access::requests::AccessRequests;
 pub use access::{
     ALIASES_KEY, ALIASES_MAX, AccessPolicy, AdminToken, AuditEvent, AuditLog, AuditRecord, AuditStatus, Caller,
-    CallerKey, CallerLabel, Credential, InvalidAdminToken, RefusedCaller, RefusedCallerList, RequestSource, aliases,
+    CallerKey, CallerLabel, Credential, FetchKeys, InvalidAdminToken, LoginRequests, RefusedCaller, RefusedCallerList,
+    RequestSource, SourcePage, aliases,
     authorization::CallerRegistry,
+    check_listed_keys,
     requests::{AccessStatus, ListedToken},
 };
 pub use batch::{BatchOutcomes, Done};

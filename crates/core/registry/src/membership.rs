@@ -114,11 +114,11 @@ impl Membership {
             let leader = leader.map_err(|error| attempts.final_error(error))?;
             let time_left = deadline.left().map_err(|_| attempts.final_error(Error::NoLeader))?;
             let result = if leader == self.own_id() {
-                self.change_as_leader(&request, author, deadline).await
+                self.change_as_leader(&request, author.clone(), deadline).await
             } else {
                 self.consensus
                     .membership()
-                    .request_change(leader, &request, author, time_left)
+                    .request_change(leader, &request, author.clone(), time_left)
                     .await
             };
             match attempts.on_result(result) {

@@ -14,7 +14,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use crate::{
     AccessPolicy, AdminToken, AuditLog, CallerLimit, ConnectionSecurity, Error, LimitReports, Limits, ProbeConfig,
     ProcessUsage, Shares, TaskPolicy, Tasks,
-    access::{Audit, RefusedCallers, TokenUses, token_expiry},
+    access::{Audit, FetchKeys, JwtCache, KeyRefresh, RefusedCallers, TokenUses, token_expiry},
     admission::Gate,
     catalog::{address_index::AddressIndex, pick_state::PickState},
     deadline::Deadline,
@@ -67,6 +67,8 @@ pub struct Parts {
     pub access_policy: AccessPolicy,
     /// Receives a record of each write and each refusal, if the member has an audit log.
     pub audit: Option<AuditLog>,
+    /// Fetches the public keys of issuers.
+    pub fetch_keys: FetchKeys,
     /// Generates the secrets of tokens. Its seed comes from the operating system, unless the node is simulated.
     pub secrets: StdRng,
     /// Counts and logs the limits that callers reach. The listener for clients uses it before the registry starts.
@@ -114,6 +116,8 @@ pub(crate) struct Shared {
     pub(crate) audit: Audit,
     pub(crate) refused_callers: RefusedCallers,
     pub(crate) token_uses: Arc<TokenUses>,
+    pub(crate) jwts: JwtCache,
+    pub(crate) key_refresh: Arc<KeyRefresh>,
     /// The callers that have reached their share of a limit.
     pub(crate) limit_reports: Arc<LimitReports>,
     pub(crate) cut_off: Arc<CutOff>,
@@ -158,9 +162,7 @@ impl Registry {
         membership.start(reader.clone(), parts.replace_after, &tasks);
         let lessor = Lessor::start(&consensus, urgent_reader, &readiness, &clock, &urgent_tasks);
         start_leader_failover(consensus.clone(), &urgent_tasks);
-        tasks.spawn("hub", TaskPolicy::Essential, consensus.hub().clone().run());
-        expiry::start(consensus.identity().member_id, consensus.clone(), &tasks);
-        token_expiry::start(&consensus, &clock, &tasks);
+        start_following_log(&consensus, &clock, &tasks);
         let prober_parts = prober::Parts {
             consensus: consensus.clone(),
             reader: reader.clone(),
@@ -192,6 +194,8 @@ impl Registry {
             audit: Audit::new(consensus.identity().member_id, parts.audit, consensus.counters()),
             refused_callers: RefusedCallers::default(),
             token_uses: TokenUses::start(&consensus, &clock, &tasks),
+            jwts: JwtCache::new(),
+            key_refresh: KeyRefresh::start(&consensus, parts.fetch_keys, &tasks),
             secrets: Mutex::new(parts.secrets),
             guard_counts: Mutex::default(),
             had_state_at_start,
@@ -248,6 +252,13 @@ impl Registry {
     pub fn clock(&self) -> &Arc<dyn Clock> {
         &self.shared.clock
     }
+}
+
+/// Starts the tasks that distribute changes, and that propose those which are due.
+fn start_following_log(consensus: &Consensus, clock: &Arc<dyn Clock>, tasks: &Tasks) {
+    tasks.spawn("hub", TaskPolicy::Essential, consensus.hub().clone().run());
+    expiry::start(consensus.identity().member_id, consensus.clone(), tasks);
+    token_expiry::start(consensus, clock, tasks);
 }
 
 fn start_propagation(

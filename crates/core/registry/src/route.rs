@@ -217,6 +217,7 @@ fn is_final_rejection(rejection: &Rejection) -> bool {
         | Rejection::LeaseLapsed
         | Rejection::RoleNotFound { .. }
         | Rejection::RoleInUse { .. }
+        | Rejection::AccessChangeRefused { .. }
         | Rejection::BuiltInRole
         | Rejection::ForeignKeys { .. }
         | Rejection::BeyondGrantor { .. }

@@ -57,7 +57,8 @@ impl MemberRequests<'_> {
         let permit = permit.map_err(|_| self.too_many_streams())?;
         let (capture, mut header) = self.capture(&deadline).await?;
         let state = capture.state();
-        let token = self.registry.caller.token_id();
+        let caller = &self.registry.caller;
+        let token = caller.token_id().filter(|_| caller.identity().is_none());
         let is_backup_token = token.is_some_and(|id| state.access().backup_tokens().contains(&id));
         let for_keys = (!is_backup_token && may_have_secrets(state)).then_some(KeyPermission::All(KeyAction::Read));
         if let Some(permission) = for_keys.clone() {

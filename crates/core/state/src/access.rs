@@ -4,12 +4,12 @@ use std::{net::IpAddr, sync::Arc};
 
 use imbl::{OrdMap, OrdSet};
 use quorate_model::{
-    FeatureLevel, Revision, Role, RoleName, Token, TokenHash, TokenId,
+    FeatureLevel, JwtIdentity, Revision, Role, RoleName, Token, TokenHash, TokenId,
     limits::{ROLES_MAX, TOKENS_MAX},
     old_rules,
 };
 
-use crate::{FanOut, Limit, Rejection, teams::Teams};
+use crate::{FanOut, Limit, Logins, Rejection, teams::Teams};
 
 /// The roles and tokens, and whether members enforce them.
 ///
@@ -46,10 +46,11 @@ pub struct Access {
     /// An index of the `tokens` that expire, by that time.
     expiries: OrdSet<(u64, TokenId)>,
     backup_tokens: OrdSet<TokenId>,
+    logins: Logins,
 }
 
 /// What a log entry contains about the permission for its command, and about its admission.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Authorization {
     /// The revision of the access rules that allowed the command, see [`Access::authorization`].
     pub rules: Option<Revision>,
@@ -62,16 +63,18 @@ pub struct Authorization {
 }
 
 /// The caller that sent a command.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Sender {
     /// The bearer of this token.
     Token(TokenId),
     /// The administrator of a member, who has the permissions of the role `admin`.
     Administrator,
+    /// The bearer of a JWT, which the state does not contain. So the entry has its roles and rules.
+    Jwt(Arc<JwtIdentity>),
 }
 
 /// The caller that has requested a change. Both parts are absent if the cluster has made the change itself.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Author {
     /// Absent without a valid token.
     pub sender: Option<Sender>,
@@ -84,6 +87,19 @@ pub struct Author {
 pub(crate) struct Enforcement {
     pub(crate) enforced: bool,
     pub(crate) narrowed_at: Revision,
+}
+
+// === impl Sender ===
+
+impl Sender {
+    /// The token or the identity towards which its objects count.
+    pub fn token(&self) -> Option<TokenId> {
+        match self {
+            Self::Token(id) => Some(*id),
+            Self::Jwt(identity) => Some(identity.id()),
+            Self::Administrator => None,
+        }
+    }
 }
 
 // === impl Access ===
@@ -109,7 +125,7 @@ impl Access {
     pub(crate) fn check_authorization(
         &self,
         is_of_member: impl FnOnce() -> bool,
-        authorization: Authorization,
+        authorization: &Authorization,
         level: FeatureLevel,
     ) -> Result<(), Rejection> {
         let Authorization { rules, sender, .. } = authorization;
@@ -123,19 +139,32 @@ impl Access {
     }
 
     /// The roles of a sender. None if its token does not exist.
-    pub fn roles_of(&self, sender: Sender) -> Vec<Role> {
+    pub fn roles_of(&self, sender: &Sender) -> Vec<Role> {
         match sender {
             Sender::Administrator => vec![Role::admin()],
             Sender::Token(id) => {
-                let names = self.token(id).into_iter().flat_map(|token| token.roles());
+                let names = self.token(*id).into_iter().flat_map(|token| token.roles());
                 names.filter_map(|name| self.role(name)).collect()
+            }
+            Sender::Jwt(identity) => {
+                let roles = identity.roles().iter().filter_map(|name| self.role(name));
+                roles.chain(identity.own_role().cloned()).collect()
             }
         }
     }
 
-    /// Whether the cluster has tokens, or has ever enforced access.
+    /// The issuers of JWTs, and what else belongs to their callers.
+    pub fn logins(&self) -> &Logins {
+        &self.logins
+    }
+
+    pub(crate) fn logins_mut(&mut self) -> &mut Logins {
+        &mut self.logins
+    }
+
+    /// Whether the cluster has tokens or issuers, or has ever enforced access.
     pub fn is_in_use(&self) -> bool {
-        !self.tokens.is_empty() || self.enforcement != Enforcement::default()
+        !self.tokens.is_empty() || !self.logins.issuers().is_empty() || self.enforcement != Enforcement::default()
     }
 
     /// A role, if it exists. `admin` always does.

@@ -201,10 +201,10 @@ pub struct MemberSummary {
 
 impl Author {
     /// Its token, if that exists in `state`.
-    pub fn token(self, state: &State) -> Option<Arc<Token>> {
-        match self.sender? {
-            Sender::Token(id) => state.access().token(id).cloned(),
-            Sender::Administrator => None,
+    pub fn token(&self, state: &State) -> Option<Arc<Token>> {
+        match self.sender.as_ref()? {
+            Sender::Token(id) => state.access().token(*id).cloned(),
+            Sender::Administrator | Sender::Jwt(_) => None,
         }
     }
 }

@@ -21,6 +21,7 @@ mod guard_rules;
 mod keys;
 mod lapse_leases;
 mod lease_rules;
+mod logins;
 mod minimum_rules;
 mod pass_time;
 mod quota_rules;
@@ -64,7 +65,7 @@ pub(crate) fn dispatch(
     state: &mut State,
     leadership: Leadership,
     command: &Command,
-    sender: Option<Sender>,
+    sender: Option<&Sender>,
 ) -> Applied {
     check(state, command, sender)?;
     let leads = |by: &Leadership| *by == leadership;
@@ -84,11 +85,14 @@ pub(crate) fn dispatch(
             incarnation,
             ttl,
             remove_after,
-            granted_at_ms,
-        } => {
-            let (holder, times) = ((owner.clone(), *incarnation), (*ttl, *remove_after));
-            grant_lease::apply_guarded(state, holder, times, *granted_at_ms, sender)
-        }
+            granted_at_ms: at_ms,
+        } => grant_lease::apply_guarded(
+            state,
+            (owner.clone(), *incarnation),
+            (*ttl, *remove_after),
+            *at_ms,
+            sender,
+        ),
         Command::GrantUnguardedLease(grant) => grant_lease::apply(state, grant, Guarding::Unguarded, sender),
         Command::GrantWithSecret(grant, hash) => grant_lease::apply_with_secret(state, grant, *hash, sender),
         Command::EndLeases(request) => Ok(end_leases::apply(state, request)),
@@ -136,11 +140,13 @@ pub(crate) fn dispatch(
         Command::SetStoreSize(size) => Ok(keys::set_store_size(state, *size)),
         Command::Consul(command) => keys::apply_consul(state, command, sender),
         Command::WriteCopies(write) => write_copies::apply(state, write),
+        Command::Login(command) => logins::apply(state, command, sender),
+        Command::SetSource(object, source) => Ok((state.set_source(object, source)?, Vec::new())),
     }
 }
 
 /// Rejects a command that the cluster does not accept yet, or not from this sender.
-fn check(state: &State, command: &Command, sender: Option<Sender>) -> Result<(), Rejection> {
+fn check(state: &State, command: &Command, sender: Option<&Sender>) -> Result<(), Rejection> {
     if !matches!(command, Command::Bootstrap { .. }) {
         state.require_bootstrapped()?;
     }

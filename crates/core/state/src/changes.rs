@@ -87,7 +87,7 @@ impl State {
         let needs_clone = self.raised_guard_count() > 0 || self.has_fallbacks() || command.affects_other_instances();
         let before = needs_clone.then(|| self.clone());
         let scales = self.scales().clone();
-        let (outcome, mut events) = self.apply_unsettled(at, &command, author.sender);
+        let (outcome, mut events) = self.apply_unsettled(at, &command, author.sender.as_ref());
         let mut keys = Vec::new();
         events.retain(|event| {
             let Event::Key(version) = event else { return true };

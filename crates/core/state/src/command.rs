@@ -5,13 +5,13 @@ mod properties;
 use quorate_model::{
     AnyOverrideTarget, CheckName, CheckOutput, ClusterId, Epoch, ExpiresAfter, FeatureLevel, Generation, GuardScope,
     GuardTime, Incarnation, InstanceKey, InvalidValue, JoinNonce, Leadership, LeaseId, LeaseTtl, MemberId,
-    MinAvailable, OverrideSpec, Owner, RecordedMirror, RemoveAfter, RequestKey, Revision, Role, RoleName, ServiceKey,
-    SettingsPatch, Token, TokenId, Verdict,
+    MinAvailable, ObjectName, OverrideSpec, Owner, RecordedMirror, RemoveAfter, RequestKey, Revision, Role, RoleName,
+    ServiceKey, SettingsPatch, SourceName, Token, TokenId, Verdict,
     envelope::DecodeError,
     keys::{KeyPattern, LockDelay, StoreSize},
 };
 
-use crate::{AtomicBatch, ConsulCommand, CopyWrite, KeyWrite, LeaseGrant, Mutation, QuotaLimits, Verbs};
+use crate::{AtomicBatch, ConsulCommand, CopyWrite, KeyWrite, LeaseGrant, LoginCommand, Mutation, QuotaLimits, Verbs};
 
 pub use properties::{CommandProperties, Requirement};
 
@@ -229,6 +229,10 @@ pub enum Command {
         /// The leases, each with the revision at which it was last granted or revived.
         leases: Vec<(LeaseId, Revision)>,
     },
+    /// Changes an issuer, a blocked subject or the token of a login.
+    Login(Box<LoginCommand>),
+    /// Records the source that has created an object.
+    SetSource(ObjectName, SourceName),
 }
 
 /// Result of one check, run by a member.

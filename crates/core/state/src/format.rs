@@ -18,6 +18,7 @@ mod governance;
 mod guard;
 mod keys;
 mod lease;
+mod logins;
 mod mirror;
 mod mutation;
 mod object;

@@ -86,6 +86,12 @@ pub enum Rejection {
         /// Their number.
         tokens: u32,
     },
+    /// A change of issuers, logins or sources is not possible.
+    #[error("{reason}")]
+    AccessChangeRefused {
+        /// The cause, and what to do.
+        reason: String,
+    },
     /// The role is built in.
     #[error("the role admin is built in and cannot be changed: use another name")]
     BuiltInRole,

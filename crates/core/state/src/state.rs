@@ -17,6 +17,7 @@ mod recorded_uses;
 mod recoveries;
 mod restore;
 mod retained_drains;
+mod sources;
 mod token_shares;
 mod traffic;
 mod unreported;
@@ -26,8 +27,8 @@ use std::ops::Range;
 
 use imbl::{OrdMap, OrdSet};
 use quorate_model::{
-    ClusterId, Epoch, FeatureLevel, InstanceKey, LogIndex, LogTime, MemberId, MinAvailable, Revision, ServiceKey,
-    ServiceSettings, StateHash, TokenId, envelope::DecodeError, old_rules,
+    ClusterId, Epoch, FeatureLevel, InstanceKey, LogIndex, LogTime, MemberId, MinAvailable, ObjectName, Revision,
+    ServiceKey, ServiceSettings, SourceName, StateHash, TokenId, envelope::DecodeError, old_rules,
 };
 
 use crate::{
@@ -122,8 +123,9 @@ pub struct State {
     keys: KeyStore,
     queries: Queries,
     quotas: Quotas,
-    /// See [`State::sender_token`]. Absent between entries.
-    sender_token: Option<TokenId>,
+    sources: OrdMap<ObjectName, SourceName>,
+    /// See [`State::sender_with_token`]. Absent between entries.
+    sender_with_token: Option<Sender>,
     /// The keys that the current entry has changed, if it is observed. Absent between entries.
     changed_keys: Option<Vec<KeyChange>>,
     /// Without the keys, which have their own.
@@ -179,7 +181,7 @@ impl State {
         &mut self,
         at: EntryPosition,
         command: &Command,
-        sender: Option<Sender>,
+        sender: Option<&Sender>,
     ) -> (Outcome, Vec<Event>) {
         let (outcome, mut events) = self.apply_unsettled(at, command, sender);
         self.settle_traffic(&mut events);
@@ -191,16 +193,14 @@ impl State {
         &mut self,
         at: EntryPosition,
         command: &Command,
-        sender: Option<Sender>,
+        sender: Option<&Sender>,
     ) -> (Outcome, Vec<Event>) {
         self.begin_entry(at);
         let sender = sender.filter(|_| self.feature_level >= old_rules::SENDERS);
-        self.sender_token = match sender {
-            Some(Sender::Token(id)) if self.feature_level >= old_rules::TOKEN_SHARES => Some(id),
-            Some(Sender::Token(_) | Sender::Administrator) | None => None,
-        };
+        let has_shares = self.feature_level >= old_rules::TOKEN_SHARES;
+        self.sender_with_token = sender.filter(|it| has_shares && it.token().is_some()).cloned();
         let applied = apply::dispatch(self, at.leadership, command, sender);
-        self.sender_token = None;
+        self.sender_with_token = None;
         match applied {
             Ok((outcome, mut events)) => {
                 apply::end_failed_sessions(self, command, &mut events);
@@ -214,7 +214,7 @@ impl State {
     /// this member must stop: its state could differ from that of the others if it applied further entries.
     pub fn apply_encoded(&mut self, at: EntryPosition, bytes: &[u8]) -> Result<(Outcome, Vec<Event>), DecodeError> {
         match self.decode(bytes)? {
-            Ok((command, author)) => Ok(self.apply_from(at, &command, author.sender)),
+            Ok((command, author)) => Ok(self.apply_from(at, &command, author.sender.as_ref())),
             Err(rejection) => Ok((self.reject(at, rejection), Vec::new())),
         }
     }
@@ -227,7 +227,7 @@ impl State {
                 let is_of_member = || command.properties().requirement == Requirement::Member;
                 let checked = self
                     .access
-                    .check_authorization(is_of_member, authorization, self.feature_level)
+                    .check_authorization(is_of_member, &authorization, self.feature_level)
                     .and_then(|()| (authorization.fan_out_max).map_or(Ok(()), |max| self.check_fan_out(&command, max)));
                 let sender = authorization.sender;
                 let address = authorization.address;
@@ -289,7 +289,12 @@ impl State {
 
     /// The token towards which the objects count that the current entry creates.
     pub(crate) fn sender_token(&self) -> Option<TokenId> {
-        self.sender_token
+        self.sender_with_token()?.token()
+    }
+
+    /// The sender of the current entry, if it has such a token.
+    pub(crate) fn sender_with_token(&self) -> Option<&Sender> {
+        self.sender_with_token.as_ref()
     }
 
     fn begin_entry(&mut self, at: EntryPosition) {

@@ -13,7 +13,7 @@ mod tests;
 use std::borrow::Cow;
 
 use ecow::EcoString;
-use quorate_model::Token;
+use quorate_model::RoleName;
 use quorate_state::{Sender, applied_entry::AppliedEntry};
 
 use crate::record::{Author, Record};
@@ -40,10 +40,11 @@ pub fn derive(entry: &AppliedEntry) -> Option<Record> {
     for event in &mut events {
         shorten(&mut event.explanation, EXPLANATION_LEN_MAX);
     }
-    let (token, name, team) = match (entry.author.sender, entry.token.as_deref()) {
+    let (token, name, team) = match (&entry.author.sender, entry.token.as_deref()) {
         (Some(Sender::Administrator), _) => (None, "administrator".into(), "admin".into()),
-        (Some(Sender::Token(id)), Some(token)) => (Some(id), token.description.clone().into(), team_of(token)),
-        (Some(Sender::Token(id)), None) => (Some(id), EcoString::new(), EcoString::new()),
+        (Some(Sender::Token(id)), Some(token)) => (Some(*id), token.description.clone().into(), team_of(token.roles())),
+        (Some(Sender::Token(id)), None) => (Some(*id), EcoString::new(), EcoString::new()),
+        (Some(Sender::Jwt(it)), _) => (Some(it.id()), it.to_string().into(), team_of(&it.team())),
         (None, _) => (None, EcoString::new(), EcoString::new()),
     };
     let address = entry.author.address;
@@ -58,9 +59,9 @@ pub fn derive(entry: &AppliedEntry) -> Option<Record> {
     })
 }
 
-fn team_of(token: &Token) -> EcoString {
+fn team_of<'a>(roles: impl IntoIterator<Item = &'a RoleName>) -> EcoString {
     let mut team = EcoString::new();
-    for role in token.roles() {
+    for role in roles {
         if !team.is_empty() {
             team.push(',');
         }

@@ -4,6 +4,7 @@
 
 mod access;
 mod keys;
+mod logins;
 mod queries;
 mod reader;
 mod record;

@@ -5,6 +5,7 @@ pub(crate) const REQUESTS: &[(fn() -> std::any::TypeId, &[Field])] = &[
     (std::any::TypeId::of::<crate::generated::cluster::v1::CreateTokenRequest>, CLUSTER_V1_CREATE_TOKEN_REQUEST),
     (std::any::TypeId::of::<crate::generated::cluster::v1::ImportTokenRequest>, CLUSTER_V1_IMPORT_TOKEN_REQUEST),
     (std::any::TypeId::of::<crate::generated::cluster::v1::ListEventsRequest>, CLUSTER_V1_LIST_EVENTS_REQUEST),
+    (std::any::TypeId::of::<crate::generated::cluster::v1::SetIssuerRequest>, CLUSTER_V1_SET_ISSUER_REQUEST),
     (std::any::TypeId::of::<crate::generated::cluster::v1::SetRoleRequest>, CLUSTER_V1_SET_ROLE_REQUEST),
     (std::any::TypeId::of::<crate::generated::cluster::v1::WriteCopiesRequest>, CLUSTER_V1_WRITE_COPIES_REQUEST),
     (std::any::TypeId::of::<crate::generated::peer::v1::AppendRequest>, PEER_V1_APPEND_REQUEST),
@@ -12,6 +13,7 @@ pub(crate) const REQUESTS: &[(fn() -> std::any::TypeId, &[Field])] = &[
     (std::any::TypeId::of::<crate::generated::peer::v1::LinkTest>, PEER_V1_LINK_TEST),
     (std::any::TypeId::of::<crate::generated::peer::v1::ListCallersRequest>, PEER_V1_LIST_CALLERS_REQUEST),
     (std::any::TypeId::of::<crate::generated::peer::v1::ProposeRequest>, PEER_V1_PROPOSE_REQUEST),
+    (std::any::TypeId::of::<crate::generated::peer::v1::RefreshKeysRequest>, PEER_V1_REFRESH_KEYS_REQUEST),
     (std::any::TypeId::of::<crate::generated::registry::v1::PickRequest>, REGISTRY_V1_PICK_REQUEST),
     (std::any::TypeId::of::<crate::generated::registry::v1::PreviewImportRequest>, REGISTRY_V1_PREVIEW_IMPORT_REQUEST),
     (std::any::TypeId::of::<crate::generated::registry::v1::RegisterRequest>, REGISTRY_V1_REGISTER_REQUEST),
@@ -25,6 +27,12 @@ const CLUSTER_V1_ACCESS_ROLE: &[Field] = &[
     Field::repeated::<String>(2, &[]),
     Field::single(3, CLUSTER_V1_KEY_RULES),
     Field::single(4, CLUSTER_V1_MIRROR_RULES),
+];
+const CLUSTER_V1_BINDING: &[Field] = &[
+    Field::repeated::<(String, String)>(1, &[]),
+    Field::repeated::<(String, String)>(2, &[]),
+    Field::repeated::<String>(3, &[]),
+    Field::repeated::<String>(4, &[]),
 ];
 const CLUSTER_V1_COPY_CHANGE: &[Field] = &[
     Field::single(3, CLUSTER_V1_COPY_CHANGE_PROPERTIES),
@@ -40,6 +48,10 @@ const CLUSTER_V1_CREATE_TOKEN_REQUEST: &[Field] = &[
 const CLUSTER_V1_IMPORT_TOKEN_REQUEST: &[Field] = &[
     Field::repeated::<String>(2, &[]),
 ];
+const CLUSTER_V1_ISSUER: &[Field] = &[
+    Field::repeated::<String>(7, &[]),
+    Field::repeated::<crate::generated::cluster::v1::Binding>(11, CLUSTER_V1_BINDING),
+];
 const CLUSTER_V1_KEY_RULES: &[Field] = &[
     Field::repeated::<String>(1, &[]),
 ];
@@ -51,6 +63,9 @@ const CLUSTER_V1_MIRROR_RULES: &[Field] = &[
 ];
 const CLUSTER_V1_ROLE_CONDITION: &[Field] = &[
     Field::repeated::<String>(2, &[]),
+];
+const CLUSTER_V1_SET_ISSUER_REQUEST: &[Field] = &[
+    Field::single(2, CLUSTER_V1_ISSUER),
 ];
 const CLUSTER_V1_SET_ROLE_REQUEST: &[Field] = &[
     Field::single(1, CLUSTER_V1_ACCESS_ROLE),
@@ -85,6 +100,9 @@ const PEER_V1_MEMBERSHIP: &[Field] = &[
 const PEER_V1_PROPOSE_REQUEST: &[Field] = &[
     Field::repeated::<prost::bytes::Bytes>(1, &[]),
     Field::repeated::<crate::generated::peer::v1::TracedCommand>(3, &[]),
+];
+const PEER_V1_REFRESH_KEYS_REQUEST: &[Field] = &[
+    Field::repeated::<String>(1, &[]),
 ];
 const REGISTRY_V1_CHECK: &[Field] = &[
     Field::single(3, REGISTRY_V1_CHECK_HTTP_PROBE),

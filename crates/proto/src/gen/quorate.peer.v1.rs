@@ -1138,6 +1138,16 @@ pub mod await_response {
         pub remaining_ms: u64,
     }
 }
+/// See `Callers.RefreshKeys`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RefreshKeysRequest {
+    /// The names of the issuers.
+    #[prost(string, repeated, tag = "1")]
+    pub issuers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// See `Callers.RefreshKeys`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RefreshKeysResponse {}
 /// See `Callers.ReportTokens`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportTokensRequest {}
@@ -3851,6 +3861,31 @@ pub mod callers_client {
                 .insert(GrpcMethod::new("quorate.peer.v1.Callers", "ReportTokens"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lets the leader fetch the keys of issuers, because a JWT has an unknown one. Responds when it has done what it may.
+        pub async fn refresh_keys(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RefreshKeysRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RefreshKeysResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.peer.v1.Callers/RefreshKeys",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.peer.v1.Callers", "RefreshKeys"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -3881,6 +3916,14 @@ pub mod callers_server {
             request: tonic::Request<super::ReportTokensRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ReportTokensResponse>,
+            tonic::Status,
+        >;
+        /// Lets the leader fetch the keys of issuers, because a JWT has an unknown one. Responds when it has done what it may.
+        async fn refresh_keys(
+            &self,
+            request: tonic::Request<super::RefreshKeysRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RefreshKeysResponse>,
             tonic::Status,
         >;
     }
@@ -4036,6 +4079,51 @@ pub mod callers_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReportTokensSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.peer.v1.Callers/RefreshKeys" => {
+                    #[allow(non_camel_case_types)]
+                    struct RefreshKeysSvc<T: Callers>(pub Arc<T>);
+                    impl<
+                        T: Callers,
+                    > tonic::server::UnaryService<super::RefreshKeysRequest>
+                    for RefreshKeysSvc<T> {
+                        type Response = super::RefreshKeysResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RefreshKeysRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Callers>::refresh_keys(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RefreshKeysSvc(inner);
                         let codec = crate::codec::MessageCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -9,6 +9,7 @@ mod headers;
 mod index;
 mod json;
 mod keys;
+mod logins;
 mod lookup;
 mod mapping;
 mod queries;

@@ -23,7 +23,7 @@ use super::{
     Shared,
     call::Call,
     keys::{self, sessions},
-    queries,
+    logins, queries,
     read::{agent, catalog, health, status},
     redirect,
     refusal::Refusal,
@@ -36,6 +36,7 @@ const TOKEN_HEADER: HeaderName = HeaderName::from_static("x-consul-token");
 
 /// Lists leave out what the client may not read, so that reads need only a token.
 const TOKEN: Requirement = Requirement::Token;
+const NOTHING: Requirement = Requirement::Nothing;
 const REGISTER: Requirement = Requirement::Service(ServiceAction::Register);
 const REGISTER_OR_OPERATE: Requirement = Requirement::Service(ServiceAction::SetAvailability);
 const KEY_READ: Requirement = Requirement::Keys(KeyAction::Read);
@@ -138,6 +139,9 @@ const ROUTES: &[Route] = routes![
     GET "/v1/session/info/" "Consul.SessionInfo" Unary TOKEN sessions::info,
     GET "/v1/session/node/" "Consul.SessionNode" Unary TOKEN sessions::of_node,
     GET "/v1/session/list" "Consul.SessionList" Unary TOKEN sessions::list,
+    POST "/v1/acl/login" "Consul.Login" Unary NOTHING logins::log_in,
+    POST "/v1/acl/logout" "Consul.Logout" Unary NOTHING logins::log_out,
+    GET "/v1/acl/token/self" "Consul.TokenSelf" Unary NOTHING logins::own_token,
 ];
 
 /// Parts of Consul that Quorate does not have, by the beginnings of their paths.
@@ -273,7 +277,7 @@ fn unknown(path: &str) -> Response {
         return text.into_response();
     }
     if ACCESS.iter().any(|prefix| path.starts_with(prefix)) {
-        return Refusal::new(StatusCode::UNAUTHORIZED, "ACL support disabled").into_response();
+        return logins::disabled().into_response();
     }
     // consul-template recognizes these words.
     if path.starts_with("/v1/partition") {

@@ -59,7 +59,7 @@ async fn respond(gateway: &Gateway, resolver: &Arc<Resolver>, query: &DnsQuery) 
     let transport = if query.is_tcp { Transport::Tcp } else { Transport::Udp };
     let request = Request::parse(&query.message, transport).ok()?;
     let connection = ClientConnection::from(query.client);
-    let credentials = Credentials::forwarded(&connection, query.sender);
+    let credentials = Credentials::forwarded(&connection, query.sender.as_ref());
     // Also for a reverse query: the registry then refuses an invalid token.
     let admitted = gateway.admit(QUERY, credentials, Some(TIMEOUT)).await;
     let call = admitted.ok().filter(|call| call.registry().is_ready())?;

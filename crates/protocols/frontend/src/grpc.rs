@@ -10,6 +10,7 @@ mod keys;
 mod leases;
 mod limits;
 mod locks;
+mod logins;
 mod methods;
 mod mirrors;
 mod operator;
@@ -20,6 +21,7 @@ mod quotas;
 mod reflection;
 mod registry;
 mod response;
+mod sources;
 mod streaming;
 mod watches;
 mod xds;
@@ -27,8 +29,9 @@ mod xds;
 use quorate_proto::{
     cluster::{
         access_server::AccessServer, cluster_server::ClusterServer, governance_server::GovernanceServer,
-        mirrors_server::MirrorsServer, operator_server::OperatorServer, queries_server::QueriesServer,
-        quotas_server::QuotasServer, xds_server::XdsServer,
+        logins_server::LoginsServer, mirrors_server::MirrorsServer, operator_server::OperatorServer,
+        queries_server::QueriesServer, quotas_server::QuotasServer, sources_server::SourcesServer,
+        xds_server::XdsServer,
     },
     registry::{
         keys_server::KeysServer, leases_server::LeasesServer, locks_server::LocksServer,
@@ -87,6 +90,8 @@ pub fn services(registry: &Registry, serving: watch::Receiver<bool>, stopping: &
         .add_service(MirrorsServer::new(MirrorsService { limits }).max_decoding_message_size(len_max))
         .add_service(QueriesServer::new(QueriesService).max_decoding_message_size(len_max))
         .add_service(QuotasServer::new(QuotasService).max_decoding_message_size(len_max))
+        .add_service(LoginsServer::new(logins::LoginsService).max_decoding_message_size(len_max))
+        .add_service(SourcesServer::new(sources::SourcesService).max_decoding_message_size(len_max))
         .add_service(XdsServer::new(XdsService).max_decoding_message_size(len_max))
         .add_service(health::service(serving, stopping.clone()).max_decoding_message_size(limits.name_request_len_max));
     // A token for each stream: polling a token takes its lock, which thousands of streams would share.

@@ -6,6 +6,9 @@ const ROOT = new URL("..", import.meta.url).href;
 // Clusters under different paths of a host share the storage, and must not receive each other's tokens.
 const TOKEN = `quorate-token ${ROOT}`;
 
+/** The login that this tab has begun at a provider. */
+export const LOGIN = `quorate-login ${ROOT}`;
+
 /** A member responds within 10 seconds, also without a quorum. */
 const TIMEOUT_MS = 12_000;
 

@@ -26,7 +26,9 @@ type Access = {
   keyRules: string[];
   mirrorRules: string[];
   tokenProblem: string;
+  subject?: string;
 };
+type Provider = { name: string; url: string; clientId: string };
 type Member = {
   id: number;
   name: string;

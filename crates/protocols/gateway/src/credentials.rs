@@ -39,7 +39,7 @@ pub struct Credentials<'a> {
     /// Whether another member has forwarded the request. That member counts the lookups.
     is_forwarded: bool,
     /// The caller that the other member has authenticated.
-    pub(crate) sender: Option<Sender>,
+    pub(crate) sender: Option<&'a Sender>,
 }
 
 /// The client of a request. Behind a trusted proxy, these are the properties of its connection to the proxy.
@@ -79,7 +79,7 @@ impl<'a> Credentials<'a> {
     }
 
     /// The credentials of a client whose request has arrived at the peer port.
-    pub fn forwarded(connection: &'a ClientConnection, sender: Option<Sender>) -> Self {
+    pub fn forwarded(connection: &'a ClientConnection, sender: Option<&'a Sender>) -> Self {
         Self {
             is_forwarded: true,
             sender,

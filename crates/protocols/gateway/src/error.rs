@@ -188,6 +188,7 @@ fn reason_of_rejection(rejection: &Rejection) -> Reason {
         Rejection::KeyReused => Reason::KeyReused,
         Rejection::RoleNotFound { .. }
         | Rejection::RoleInUse { .. }
+        | Rejection::AccessChangeRefused { .. }
         | Rejection::BuiltInRole
         | Rejection::TokenExists => Reason::AccessChangeRefused,
         // The registry authorizes a request again if permissions were taken away.

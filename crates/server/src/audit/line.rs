@@ -19,6 +19,10 @@ struct Line<'a> {
     member: u64,
     method: &'a str,
     token: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    issuer: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    subject: Option<&'a str>,
     certificate: Option<&'a str>,
     address: Option<SocketAddr>,
     target: &'a str,
@@ -36,6 +40,7 @@ pub(super) fn append_lines(event: &AuditEvent, lines: &mut Vec<u8>) {
         at_ms,
         source,
         token,
+        identity,
         is_administrator,
         records,
     } = event;
@@ -57,6 +62,8 @@ pub(super) fn append_lines(event: &AuditEvent, lines: &mut Vec<u8>) {
             member: member.get(),
             method,
             token: token.as_deref(),
+            issuer: identity.as_ref().map(|it| it.issuer().as_str()),
+            subject: identity.as_ref().map(|it| it.subject().as_str()),
             certificate: certificate.as_deref(),
             address: address.map(|address| SocketAddr::new(address.ip().to_canonical(), address.port())),
             target,
@@ -94,6 +101,7 @@ mod tests {
                 label: None,
             },
             token: None,
+            identity: None,
             is_administrator: false,
             records,
         }

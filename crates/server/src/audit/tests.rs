@@ -20,6 +20,7 @@ fn event(target: String) -> AuditEvent {
         at_ms: 0,
         source: RequestSource::default(),
         token: None,
+        identity: None,
         is_administrator: false,
         records: vec![record],
     }

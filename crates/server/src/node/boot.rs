@@ -184,6 +184,7 @@ fn start_registry(
         secret_token: process.tls.secret_token(),
         access_policy: process.config.access().policy(),
         audit: process.audit,
+        fetch_keys: |issuer| Box::pin(quorate_oidc::fetch_keys(issuer)),
         usage: process.usage,
         limit_reports: process.limit_reports,
         timeline: process.timeline,

@@ -6,6 +6,10 @@
 
 #![expect(clippy::missing_panics_doc, reason = "documented for the whole crate")]
 
+mod jwt;
+
+pub use jwt::JwtKey;
+
 use std::{
     fs,
     ops::Range,

@@ -4,6 +4,7 @@
 mod cluster;
 mod interface;
 mod keys;
+mod logins;
 mod mirrors;
 mod objects;
 mod queries;
@@ -223,6 +224,7 @@ async fn check_all_methods(interface: Interface) {
     rows.extend(mirror_rows());
     rows.extend(queries::rows());
     rows.extend(quotas::rows());
+    rows.extend(logins::rows());
     rows.extend(cluster_rows(&objects, unused));
     rows.extend(access_rows(&objects));
     let tested: BTreeSet<String> = rows.iter().map(|row| row.method.to_owned()).collect();

@@ -8,7 +8,7 @@ use std::{
 
 use quorate_client::{AccessStatus, Builder};
 use quorate_files::{display_path, expand_home, read_text};
-use quorate_model::{ClusterAction, MemberAddress, Rule, RuleAction};
+use quorate_model::{ClusterAction, MemberAddress, Rule, RuleAction, is_jwt};
 use quorate_xds::PREFER_ZONE_KEY;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
@@ -29,6 +29,8 @@ pub(super) struct Connection {
     pub(super) endpoints: Vec<MemberAddress>,
     pub(super) tls: Option<TlsFiles>,
     pub(super) token: Option<String>,
+    /// Replaces `token` for a JWT, which expires: the client has to read its file again.
+    pub(super) jwt_file: Option<String>,
     builder: Builder,
 }
 
@@ -83,10 +85,19 @@ impl Connection {
             identity: certificate?.zip(key?),
         };
         let tls = options.uses_tls(&global.urls())?.then_some(files);
+        let jwt_file = match (token.as_deref().is_some_and(is_jwt), options.token_file()) {
+            (false, _) => None,
+            (true, Some(file)) if tls.is_some() => Some(pem_path(file)?),
+            (true, _) => {
+                let problem = "an xDS client with a JWT needs TLS, and --token-file with a file that stays current";
+                return Err(Failure::Usage(problem.to_owned()));
+            }
+        };
         Ok(Self {
             endpoints,
             tls,
-            token,
+            token: token.filter(|_| jwt_file.is_none()),
+            jwt_file,
             builder,
         })
     }

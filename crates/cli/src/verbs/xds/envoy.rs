@@ -34,7 +34,7 @@ pub(super) fn run(global: &GlobalArgs, args: &EnvoyArgs) -> Result<(), Failure> 
     let connection = Connection::new(global)?;
     let mut bootstrap = json!({
         "node": node,
-        "dynamic_resources": {"ads_config": ads(&connection), "cds_config": by_ads()},
+        "dynamic_resources": {"ads_config": ads(&connection)?, "cds_config": by_ads()},
         "static_resources": {"listeners": [listener(args.listen)], "clusters": [members(&connection)?]},
     });
     if let Some(admin) = args.admin {
@@ -48,7 +48,7 @@ pub(super) fn run(global: &GlobalArgs, args: &EnvoyArgs) -> Result<(), Failure> 
     connection.emit(&bootstrap, args.bootstrap.out.as_deref())
 }
 
-fn ads(connection: &Connection) -> Value {
+fn ads(connection: &Connection) -> Result<Value, Failure> {
     let mut service = json!({"envoy_grpc": {
         "cluster_name": MEMBERS,
         // The default is the name of the cluster, which is not a valid authority.
@@ -59,12 +59,47 @@ fn ads(connection: &Connection) -> Value {
     if let Some(token) = &connection.token {
         service["initial_metadata"] = json!([{"key": "authorization", "value": format!("Bearer {token}")}]);
     }
-    json!({
+    if let (Some(file), Some(tls)) = (&connection.jwt_file, &connection.tls) {
+        service = service_with_jwt(&connection.endpoints, tls, file)?;
+    }
+    Ok(json!({
         "api_type": "DELTA_GRPC",
         "transport_api_version": "V3",
         "set_node_on_first_message_only": true,
         "grpc_services": [service],
-    })
+    }))
+}
+
+/// Only the other gRPC client of Envoy reads a token from a file, for each stream. It has one target.
+fn service_with_jwt(endpoints: &[MemberAddress], tls: &TlsFiles, file: &str) -> Result<Value, Failure> {
+    const PLUGIN: &str = "envoy.grpc_credentials.file_based_metadata";
+    let [target] = endpoints else {
+        let problem = "with a JWT, give --endpoints one host name that has the addresses of all members";
+        return Err(Failure::Usage(problem.to_owned()));
+    };
+    let mut certificates = json!({"root_certs": {"filename": tls.ca.clone().map_or_else(system_ca_file, Ok)?}});
+    if let Some((certificate, key)) = &tls.identity {
+        certificates["cert_chain"] = json!({"filename": certificate});
+        certificates["private_key"] = json!({"filename": key});
+    }
+    let plugin = json!({"name": PLUGIN, "typed_config": {
+        "@type": type_url("envoy.config.grpc_credential.v3.FileBasedMetadataConfig"),
+        "secret_data": {"filename": file},
+        "header_prefix": "Bearer ",
+    }});
+    Ok(json!({"google_grpc": {
+        "target_uri": target.to_string(),
+        "stat_prefix": "quorate",
+        "channel_credentials": {"ssl_credentials": certificates},
+        "credentials_factory_name": PLUGIN,
+        "call_credentials": [{"from_plugin": plugin}],
+        "channel_args": {"args": {
+            "grpc.keepalive_time_ms": {"int_value": 5_000},
+            "grpc.keepalive_timeout_ms": {"int_value": 5_000},
+            "grpc.max_reconnect_backoff_ms": {"int_value": 1_000},
+            "grpc.max_receive_message_length": {"int_value": -1},
+        }},
+    }}))
 }
 
 fn by_ads() -> Value {

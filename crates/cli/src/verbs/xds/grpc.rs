@@ -39,7 +39,12 @@ pub(super) fn run(global: &GlobalArgs, args: &GrpcArgs) -> Result<(), Failure> {
     // The features that change how errors and deletions are handled have no use: members never delete a resource, and
     // a client should keep its endpoints while it cannot reach one.
     let server = |target| json!({"server_uri": target, "channel_creds": [credentials], "server_features": ["xds_v3"]});
-    let servers: Value = targets(&connection, args.language).into_iter().map(server).collect();
+    let mut servers: Vec<Value> = targets(&connection, args.language).into_iter().map(server).collect();
+    if let Some(file) = &connection.jwt_file {
+        for server in &mut servers {
+            server["call_creds"] = json!([{"type": "jwt_token_file", "config": {"jwt_token_file": file}}]);
+        }
+    }
     let bootstrap = json!({"node": node, "xds_servers": servers});
     connection.emit(&bootstrap, args.bootstrap.out.as_deref())
 }

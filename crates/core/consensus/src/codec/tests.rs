@@ -214,7 +214,8 @@ fn bytes_of_exchange_causes_are_golden() {
         (ExchangeCause::LowDisk, 130),
     ] {
         let cause = Some(Cause::from(exchange));
-        assert_eq!(encode_cause(cause)[..3], [1, 1, number]);
-        assert_eq!(decode_cause(&encode_cause(cause)).unwrap(), cause);
+        let bytes = encode_cause(cause.clone());
+        assert_eq!(bytes[..3], [1, 1, number]);
+        assert_eq!(decode_cause(&bytes).unwrap(), cause);
     }
 }

@@ -38,7 +38,7 @@ async fn members_observe_the_same_times_and_causes_also_after_a_restart() {
         address: "10.0.0.7".parse().ok(),
     };
     let (second, third) = (2.try_into().unwrap(), 3.try_into().unwrap());
-    let attribution = cluster.node(1).membership().attribute_to(operator);
+    let attribution = cluster.node(1).membership().attribute_to(operator.clone());
     cluster
         .node(1)
         .membership()
@@ -66,10 +66,10 @@ async fn members_observe_the_same_times_and_causes_also_after_a_restart() {
     assert!(entries.is_sorted_by_key(|it| it.wall_ms.unwrap()), "{entries:?}");
     let causes = entries
         .iter()
-        .filter_map(|it| Some((it.leader.as_ref()?.cause?, it.author)));
+        .filter_map(|it| Some((it.leader.as_ref()?.cause?, it.author.clone())));
     let expected = [
         (LeaderCause::Start, Author::default()),
-        (LeaderCause::Transfer, operator),
+        (LeaderCause::Transfer, operator.clone()),
     ];
     assert_eq!(causes.collect::<Vec<_>>(), expected);
     let requested = entries

@@ -184,6 +184,15 @@ impl fmt::Debug for TokenText {
 // === impl TokenSecret ===
 
 impl TokenSecret {
+    /// A secret in the form of a UUID, which clients of Consul expect.
+    pub fn uuid(bits: u128) -> Self {
+        let mut text = format!("{bits:032x}");
+        for position in [20, 16, 12, 8] {
+            text.insert(position, '-');
+        }
+        Self(text)
+    }
+
     /// The text, which is secret.
     pub fn reveal(&self) -> &str {
         &self.0
@@ -198,6 +207,8 @@ impl FromStr for TokenSecret {
             "it needs 32 to 1,024 characters; create a new token instead"
         } else if !text.bytes().all(|byte| byte.is_ascii_graphic()) {
             "it has spaces, or characters other than printable ASCII; create a new token instead"
+        } else if super::is_jwt(text) {
+            "it is a JWT, which needs no import; define its issuer with `quorate apply`"
         } else if text.contains(TOKEN_PREFIX) {
             "it looks like a token of Quorate; store that with `quorate token create --from-file`"
         } else {

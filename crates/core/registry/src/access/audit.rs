@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use quorate_model::{Counters, MemberId, Revision, TokenId};
+use quorate_model::{Counters, JwtIdentity, MemberId, Revision, TokenId};
 use tokio::sync::{
     mpsc::{self, OwnedPermit},
     watch,
@@ -47,6 +47,8 @@ pub struct AuditEvent {
     pub source: RequestSource,
     /// The id of the caller's token, valid or not.
     pub token: Option<TokenId>,
+    /// The identity of the caller, if its JWT has a valid signature.
+    pub identity: Option<Arc<JwtIdentity>>,
     /// Whether the caller presented the administrator token of this member.
     pub is_administrator: bool,
     /// One record for each write, at least one.
@@ -142,6 +144,7 @@ impl Audit {
             at_ms,
             source: caller.source().clone(),
             token: caller.token_id(),
+            identity: caller.identity().cloned(),
             is_administrator: caller.is_administrator(),
             records: records.collect(),
         };

@@ -18,6 +18,9 @@ use crate::{
 /// How long a refusal may wait for its confirmation. Without a quorum, the current view judges known callers.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// How long a request may wait for the keys of an issuer before that.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// The registry on behalf of one caller. Cheap to clone.
 ///
 /// Front ends get one for each request or stream from [`Registry::on_behalf_of`], and call it with types of the model.
@@ -66,7 +69,7 @@ impl Registry {
     pub fn on_behalf_of(&self, caller: Caller) -> CallerRegistry {
         CallerRegistry {
             shared: self.shared.clone(),
-            _token_use: self.shared.token_uses.begin_call(caller.key()),
+            _token_use: self.shared.token_uses.begin_call(&caller),
             may_lock_out: false,
             caller,
         }
@@ -217,8 +220,14 @@ impl CallerRegistry {
         self.caller.key()
     }
 
-    /// Catches up with the cluster. Returns false if no quorum confirms that in time.
+    /// Catches up with the cluster, and with the issuer of a JWT that has an unknown key. Returns false if no quorum
+    /// confirms that in time.
     pub(crate) async fn confirm(&self, deadline: &Deadline) -> bool {
+        let issuers = self.caller.issuers_to_refresh(self.shared.consensus.view().access());
+        if !issuers.is_empty() {
+            let refreshing = Box::pin(self.shared.key_refresh.request(issuers));
+            let _ = deadline.at_most(REFRESH_TIMEOUT).wait_for(refreshing).await;
+        }
         let deadline = deadline.at_most(CONFIRMATION_TIMEOUT);
         self.shared.reader.barrier(&deadline).await.is_ok()
     }

@@ -4,17 +4,19 @@ use std::{
     future,
     net::SocketAddr,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
-use quorate_model::{Owner, RoleName, Token, TokenHash, TokenId, TokenSecret, TokenText};
+use quorate_model::{
+    IssuerName, JwtIdentity, JwtProblem, Owner, RoleName, Token, TokenHash, TokenId, TokenSecret, TokenText,
+};
 use quorate_state::{Access, Sender};
 use ring::digest::{SHA256, digest};
 use tokio::sync::watch;
 
-use super::{CallerKey, Grants, LoadReporter};
+use super::{CallerKey, Grants, LoadReporter, jwt::Jwt};
 
 /// The minimum length of an administrator token, in characters. Shorter ones could be guessed.
 const ADMIN_TOKEN_LEN_MIN: usize = 32;
@@ -28,6 +30,10 @@ struct Parts {
     credential: Credential,
     /// The id that was last found for an imported secret. Until then, the number is no valid id.
     imported_id: AtomicU64,
+    /// Present if the credential is a JWT.
+    jwt: Option<Arc<Jwt>>,
+    /// The identity that was first found for a JWT, or for the token of a login. It may be refused.
+    identity: OnceLock<Arc<JwtIdentity>>,
     source: RequestSource,
     /// The caller to which limits apply.
     key: CallerKey,
@@ -36,6 +42,13 @@ struct Parts {
     loads: LoadReporter,
     /// Whether the request reads a whole namespace, service by service.
     is_reader: AtomicBool,
+}
+
+/// The owner of a credential, which may have expired.
+struct Bearer {
+    sender: Sender,
+    valid_from_ms: u64,
+    expires_at_ms: Option<u64>,
 }
 
 /// The hash of the administrator token that a caller presented, and the token that the member has now.
@@ -85,8 +98,10 @@ pub enum Credential {
     None,
     /// A token of the cluster. Whether it is valid depends on the state.
     Token(TokenId, TokenHash),
-    /// A text that may be an imported secret.
+    /// A text that may be an imported secret, or that of a login.
     Imported(TokenHash),
+    /// A JWT.
+    Jwt,
     /// The administrator token of this member.
     Administrator,
     /// A text that is not a token.
@@ -106,6 +121,8 @@ pub(crate) enum TokenProblem {
     NotImported,
     #[error("the token has expired: use another one")]
     Expired,
+    #[error(transparent)]
+    Jwt(#[from] JwtProblem),
 }
 
 /// The token in the file `admin_token_file` of a member, or that of its cluster secret. Its bearer may do everything on
@@ -142,7 +159,10 @@ fn hash(secret: &[u8]) -> TokenHash {
 impl TokenProblem {
     /// Whether the token may be valid, and has only not arrived at this member yet.
     pub(crate) fn may_be_new_token(self) -> bool {
-        matches!(self, Self::Unknown | Self::NotImported)
+        matches!(
+            self,
+            Self::Unknown | Self::NotImported | Self::Jwt(JwtProblem::Issuer | JwtProblem::UnknownKey)
+        )
     }
 }
 
@@ -213,6 +233,8 @@ impl Parts {
         Self {
             credential,
             imported_id: AtomicU64::new(u64::MAX),
+            jwt: None,
+            identity: OnceLock::new(),
             key: source.address.map(|address| address.ip()).into(),
             source,
             admin_token: None,
@@ -221,31 +243,67 @@ impl Parts {
         }
     }
 
-    /// The token of the credential, which may have expired. An imported secret is looked up in each view, because this
-    /// member may not have applied its import when the request arrived.
-    fn token<'a>(&self, access: &'a Access) -> Result<&'a Arc<Token>, TokenProblem> {
+    /// Looks the credential up in each view, because this member may not have known it when the request arrived.
+    fn bearer(&self, access: &Access) -> Result<Bearer, TokenProblem> {
+        let of_token = |token: &Arc<Token>| Bearer {
+            sender: Sender::Token(token.id),
+            valid_from_ms: 0,
+            expires_at_ms: token.expires_at_ms,
+        };
         match self.credential {
             Credential::None | Credential::Administrator => Err(TokenProblem::Missing),
             Credential::Malformed => Err(TokenProblem::Malformed),
-            Credential::Token(id, hash) => access
-                .token(id)
-                .filter(|it| it.hash == hash)
-                .ok_or(TokenProblem::Unknown),
+            Credential::Token(id, hash) => {
+                let token = access.token(id).filter(|it| it.hash == hash);
+                token.map(of_token).ok_or(TokenProblem::Unknown)
+            }
             Credential::Imported(hash) => {
-                let token = access.imported_token(hash).ok_or(TokenProblem::NotImported)?;
-                self.imported_id.store(token.id.get(), Ordering::Relaxed);
-                Ok(token)
+                if let Some(token) = access.imported_token(hash) {
+                    self.imported_id.store(token.id.get(), Ordering::Relaxed);
+                    return Ok(of_token(token));
+                }
+                let token = access.logins().token(hash).ok_or(TokenProblem::NotImported)?;
+                Ok(self.of_identity(Arc::clone(&token.identity), 0, token.expires_at_ms))
+            }
+            Credential::Jwt => {
+                let jwt = self.jwt.as_ref().ok_or(TokenProblem::Malformed)?;
+                let verified = jwt.verify(access.logins().issuers())?;
+                Ok(self.of_identity(verified.identity, verified.valid_from_ms, Some(verified.expires_at_ms)))
             }
         }
     }
 
-    /// The id of that token, if it has not expired at `now_ms`.
-    fn valid_token(&self, access: &Access, now_ms: u64) -> Result<TokenId, TokenProblem> {
-        let token = self.token(access)?;
-        if token.has_expired(now_ms) {
-            return Err(TokenProblem::Expired);
+    fn of_identity(&self, identity: Arc<JwtIdentity>, valid_from_ms: u64, expires_at_ms: Option<u64>) -> Bearer {
+        self.identity.get_or_init(|| Arc::clone(&identity));
+        Bearer {
+            sender: Sender::Jwt(identity),
+            valid_from_ms,
+            expires_at_ms,
         }
-        Ok(token.id)
+    }
+
+    /// That bearer, if it is accepted at `now_ms`.
+    fn valid_sender(&self, access: &Access, now_ms: u64) -> Result<Sender, TokenProblem> {
+        let bearer = self.bearer(access)?;
+        if matches!(&bearer.sender, Sender::Jwt(identity) if access.logins().is_blocked(identity)) {
+            Err(JwtProblem::Blocked.into())
+        } else if now_ms < bearer.valid_from_ms {
+            Err(JwtProblem::Early.into())
+        } else if bearer.expires_at_ms.is_none_or(|at_ms| now_ms < at_ms) {
+            Ok(bearer.sender)
+        } else if self.jwt.is_some() {
+            Err(JwtProblem::Expired.into())
+        } else {
+            Err(TokenProblem::Expired)
+        }
+    }
+
+    /// Limits apply to the token or the identity if that is valid at `now_ms`.
+    fn into_caller(mut self, access: &Access, now_ms: u64) -> Caller {
+        if let Some(id) = self.valid_sender(access, now_ms).ok().and_then(|it| it.token()) {
+            self.key = CallerKey::Token(id);
+        }
+        Caller(Arc::new(self))
     }
 }
 
@@ -273,10 +331,15 @@ impl Caller {
         if parts.admin_token.is_some() {
             parts.credential = Credential::Administrator;
             parts.key = CallerKey::Administrator;
-        } else if let Ok(id) = parts.valid_token(access, now_ms) {
-            parts.key = CallerKey::Token(id);
         }
-        Self(Arc::new(parts))
+        parts.into_caller(access, now_ms)
+    }
+
+    /// The same for a JWT.
+    pub(crate) fn of_jwt(jwt: Arc<Jwt>, source: RequestSource, access: &Access, now_ms: u64) -> Self {
+        let mut parts = Parts::new(Credential::Jwt, source);
+        parts.jwt = Some(jwt);
+        parts.into_caller(access, now_ms)
     }
 
     /// The caller to which limits apply.
@@ -304,15 +367,28 @@ impl Caller {
 
     /// The wall-clock time at which the token expires.
     pub(crate) fn expires_at_ms(&self, access: &Access) -> Option<u64> {
-        self.0.token(access).ok()?.expires_at_ms
+        self.0.bearer(access).ok()?.expires_at_ms
     }
 
-    /// The id of the token, valid or not. An unknown secret of another system has none.
+    /// The identity of a JWT with a valid signature, or of the token of a login. It may be refused.
+    pub(crate) fn identity(&self) -> Option<&Arc<JwtIdentity>> {
+        self.0.identity.get()
+    }
+
+    /// The issuers whose keys may be outdated, because the caller has a JWT with an unknown one.
+    pub(crate) fn issuers_to_refresh(&self, access: &Access) -> Vec<IssuerName> {
+        (self.0.jwt.as_ref()).map_or_default(|jwt| jwt.issuers_to_refresh(access.logins().issuers()))
+    }
+
+    /// The id of the token or the identity, valid or not. An unknown secret of another system has none.
     pub(crate) fn token_id(&self) -> Option<TokenId> {
+        if let Some(identity) = self.identity() {
+            return Some(identity.id());
+        }
         match self.0.credential {
             Credential::Token(id, _) => Some(id),
             Credential::Imported(_) => TokenId::try_from(self.0.imported_id.load(Ordering::Relaxed)).ok(),
-            Credential::None | Credential::Administrator | Credential::Malformed => None,
+            Credential::None | Credential::Jwt | Credential::Administrator | Credential::Malformed => None,
         }
     }
 
@@ -351,16 +427,18 @@ impl Caller {
 
     /// The names of the roles of the caller's token.
     pub(crate) fn roles(&self, access: &Access) -> Vec<RoleName> {
-        let token = self.token_id().and_then(|id| access.token(id));
-        token.map_or_default(|token| token.roles().iter().cloned().collect())
+        match self.0.bearer(access).map(|it| it.sender) {
+            Ok(Sender::Token(id)) => access
+                .token(id)
+                .map_or_default(|it| it.roles().iter().cloned().collect()),
+            Ok(Sender::Jwt(identity)) => identity.roles().iter().cloned().collect(),
+            Ok(Sender::Administrator) | Err(_) => Vec::new(),
+        }
     }
 
     /// The permissions that the caller's token has at `now_ms`, whether access is enforced or not.
     pub(crate) fn grants(&self, access: &Access, now_ms: u64) -> Result<Grants, TokenProblem> {
-        Ok(match self.verify(access, now_ms)? {
-            Sender::Administrator => Grants::Everything,
-            sender @ Sender::Token(_) => Grants::Roles(access.roles_of(sender)),
-        })
+        Ok(Grants::of(&self.verify(access, now_ms)?, access))
     }
 
     /// The caller as a log entry names it, if its token is valid at `now_ms`.
@@ -368,13 +446,13 @@ impl Caller {
         self.verify(access, now_ms).ok()
     }
 
-    fn verify(&self, access: &Access, now_ms: u64) -> Result<Sender, TokenProblem> {
+    pub(super) fn verify(&self, access: &Access, now_ms: u64) -> Result<Sender, TokenProblem> {
         if self.has_replaced_admin_token() {
             Err(TokenProblem::Unknown)
         } else if self.is_administrator() {
             Ok(Sender::Administrator)
         } else {
-            self.0.valid_token(access, now_ms).map(Sender::Token)
+            self.0.valid_sender(access, now_ms)
         }
     }
 }

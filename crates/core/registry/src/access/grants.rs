@@ -6,7 +6,7 @@ use quorate_model::{
     AnyPermission, AnyRule, ClusterAction, MirrorPermission, Permission, ReadableServices, Role, ServiceAction,
     keys::{KeyAction, KeyPattern, KeyPermission, KeyScope},
 };
-use quorate_state::{LeaseRecord, RaisedGuard};
+use quorate_state::{Access, LeaseRecord, RaisedGuard, Sender};
 
 /// The permissions of a caller in one view.
 #[derive(Debug, Clone)]
@@ -20,6 +20,13 @@ pub(crate) enum Grants {
 // === impl Grants ===
 
 impl Grants {
+    pub(super) fn of(sender: &Sender, access: &Access) -> Self {
+        match sender {
+            Sender::Administrator => Self::Everything,
+            Sender::Token(_) | Sender::Jwt(_) => Self::Roles(access.roles_of(sender)),
+        }
+    }
+
     pub(crate) fn allows(&self, permission: &AnyPermission) -> bool {
         match self {
             Self::Everything => true,

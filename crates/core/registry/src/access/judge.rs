@@ -3,10 +3,10 @@
 use std::{collections::BTreeMap, fmt};
 
 use quorate_model::{
-    AnyPermission, LeaseId, Permission, TokenId,
+    AnyPermission, LeaseId, Permission,
     keys::{KeyAction, KeyPermission},
 };
-use quorate_state::State;
+use quorate_state::{Sender, State};
 
 use super::{Caller, Grants, Needs, TokenProblem};
 use crate::Error;
@@ -15,7 +15,7 @@ use crate::Error;
 pub(crate) struct Judge<'a> {
     state: &'a State,
     grants: Result<Grants, TokenProblem>,
-    token: Option<TokenId>,
+    sender: Option<Sender>,
     /// The verdicts about leases, each of which may have many instances.
     leases: BTreeMap<LeaseId, bool>,
 }
@@ -69,10 +69,12 @@ impl Refusal {
 impl<'a> Judge<'a> {
     /// `now_ms` is the wall-clock time of this member, which decides whether a token has expired.
     pub(crate) fn new(caller: &Caller, state: &'a State, now_ms: u64) -> Self {
+        let sender = caller.verify(state.access(), now_ms);
+        let grants = sender.as_ref().map(|sender| Grants::of(sender, state.access()));
         Self {
             state,
-            grants: caller.grants(state.access(), now_ms),
-            token: caller.token_id(),
+            grants: grants.map_err(|problem| *problem),
+            sender: sender.ok(),
             leases: BTreeMap::new(),
         }
     }
@@ -90,8 +92,9 @@ impl<'a> Judge<'a> {
             return Err(Refusal::Permission(missing.clone()));
         }
         let holder = needs.holder.as_ref();
-        let granted =
-            holder.and_then(|(owner, incarnation)| state.lease_used_by_grant(owner.as_ref(), *incarnation, self.token));
+        let granted = holder.and_then(|(owner, incarnation)| {
+            state.lease_used_by_grant(owner.as_ref(), *incarnation, self.sender.as_ref())
+        });
         for lease in needs.leases.iter().copied().chain(granted) {
             let may_use = || state.lease(lease).is_none_or(|record| grants.may_use(record));
             if !*self.leases.entry(lease).or_insert_with(may_use) {

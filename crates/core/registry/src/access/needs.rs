@@ -5,7 +5,7 @@ use quorate_model::{
     ServiceAction, ServiceKey,
     keys::{KeyAction, KeyPermission, KeyScope, Operation, TransactionParts},
 };
-use quorate_state::{Command, ConsulCommand, CopyWrite, Mutation, Requirement, Verbs};
+use quorate_state::{Command, ConsulCommand, CopyWrite, LoginCommand, Mutation, Requirement, Verbs};
 
 use super::{Refusal, aliases};
 
@@ -162,6 +162,19 @@ impl<P: Into<AnyPermission>> From<P> for Needs {
     }
 }
 
+fn target_of_login(command: &LoginCommand) -> String {
+    match command {
+        LoginCommand::SetIssuer(name, _) | LoginCommand::DeleteIssuer(name) | LoginCommand::SetKeys(name, ..) => {
+            format!("issuer {name}")
+        }
+        LoginCommand::SetBlocked(block, is_blocked) => {
+            let subject = escaped(block.subject());
+            format!("issuer {} subject \"{subject}\" blocked={is_blocked}", block.issuer())
+        }
+        LoginCommand::LogIn(..) | LoginCommand::LogOut(_) => "token of a login".to_owned(),
+    }
+}
+
 /// The objects that a caller's command changes, for the audit. Values of keys are never among them.
 pub(crate) fn target_of(command: &Command) -> String {
     match command {
@@ -200,11 +213,8 @@ pub(crate) fn target_of(command: &Command) -> String {
         | Command::GrantWithSecret(grant, _) => grant.owner.as_ref().map_or_default(escaped),
         Command::WriteKeys(write) => target_of_transaction(&write.transaction),
         Command::Consul(command) => match &**command {
-            ConsulCommand::Write(verbs) => {
-                let changes = verbs
-                    .verbs
-                    .iter()
-                    .filter_map(|verb| Some((verb.change()?, verb.scope())));
+            ConsulCommand::Write(it) => {
+                let changes = it.verbs.iter().filter_map(|verb| Some((verb.change()?, verb.scope())));
                 target_of_changes("", changes)
             }
             ConsulCommand::CreateSession(grant) => format!("session on node \"{}\"", escaped(&grant.session.node)),
@@ -218,6 +228,8 @@ pub(crate) fn target_of(command: &Command) -> String {
             write.changes.iter().map(target).collect::<Vec<_>>().join(",")
         }
         Command::SetQuota(pattern, limits) => format!("quota {} {limits}", escaped(pattern.to_string())),
+        Command::Login(command) => target_of_login(command),
+        Command::SetSource(object, source) => format!("{} source={source}", escaped(object.to_string())),
         Command::SetStoreSize(size) => format!("key store of {} bytes", size.get()),
         Command::Bootstrap { .. }
         | Command::AllocateMember { .. }

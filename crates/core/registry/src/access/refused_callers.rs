@@ -76,7 +76,7 @@ impl RefusedCallers {
         let address = caller.source().address.map(|address| address.ip().to_canonical());
         // Without a valid token, a caller lacks all permissions that it needs.
         let needed = matches!(refusal, Refusal::Token(_)).then(|| needs.permissions.first());
-        let hash = self.hasher.hash_one((address, caller.credential(), refusal, needed));
+        let hash = (self.hasher).hash_one((address, caller.credential(), caller.token_id(), refusal, needed));
         let mut records = self.records();
         if let Some(record) = records.by_hash.get_mut(&hash) {
             record.shown.requests += count;

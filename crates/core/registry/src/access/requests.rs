@@ -1,10 +1,10 @@
 //! Requests about access control: enforcement, roles and tokens.
 
-use std::{collections::BTreeSet, num::NonZeroU64, time::Duration};
+use std::{collections::BTreeSet, num::NonZeroU64, sync::Arc, time::Duration};
 
 use quorate_model::{
-    AnyRule, ClusterAction, Consistency, MemberId, PageRequest, Permission, Role, RoleCondition, RoleName, Token,
-    TokenDescription, TokenId, TokenSecret, TokenText,
+    AnyRule, ClusterAction, Consistency, JwtIdentity, MemberId, PageRequest, Permission, Role, RoleCondition, RoleName,
+    Token, TokenDescription, TokenId, TokenSecret, TokenText, is_jwt,
 };
 use quorate_state::{Command, ConsulCommand, Effect, Outcome, Rejection};
 use rand::RngExt as _;
@@ -23,6 +23,10 @@ pub struct AccessStatus {
     pub is_enforced: bool,
     /// The id of the caller's token, if it is valid.
     pub token: Option<TokenId>,
+    /// The identity of the caller's JWT, if that has a valid signature.
+    pub identity: Option<Arc<JwtIdentity>>,
+    /// When the token expires, in wall-clock milliseconds since the Unix epoch.
+    pub expires_at_ms: Option<u64>,
     /// The roles of that token.
     pub roles: Vec<RoleName>,
     /// The rules that apply to the caller. None without a valid token.
@@ -58,15 +62,21 @@ impl Registry {
             clock,
             admin_token,
             secret_token,
+            jwts,
             ..
         } = &*self.shared;
+        let state = consensus.view();
+        if is_jwt(bearer) {
+            let jwt = jwts.get(bearer, state.access().logins().issuers());
+            return Caller::of_jwt(jwt, source, state.access(), clock.wall_ms());
+        }
         // Under other names, the connection may pass a proxy, or trust an authority that is not the cluster's.
         let admin_tokens: &[_] = if source.is_by_cluster_name {
             &[admin_token, secret_token]
         } else {
             &[admin_token]
         };
-        Caller::of_bearer(bearer, source, admin_tokens, consensus.view().access(), clock.wall_ms())
+        Caller::of_bearer(bearer, source, admin_tokens, state.access(), clock.wall_ms())
     }
 
     /// The caller without a token on a port whose token file contains `bearer`. An administrator token looks like an
@@ -85,7 +95,8 @@ impl Registry {
         let state = self.shared.consensus.view();
         let now_ms = self.shared.clock.wall_ms();
         (caller.grants(state.access(), now_ms)).map_err(|problem| problem.to_string())?;
-        let expires_at_ms = caller.expires_at_ms(state.access());
+        // A platform replaces its JWTs shortly before they expire.
+        let expires_at_ms = caller.expires_at_ms(state.access()).filter(|_| !is_jwt(bearer));
         Ok(expires_at_ms.map(|at_ms| Duration::from_millis(at_ms.saturating_sub(now_ms))))
     }
 }
@@ -124,6 +135,8 @@ impl AccessRequests<'_> {
         let value = AccessStatus {
             is_enforced: access.is_enforced(),
             token: self.registry.caller.token_id().filter(|_| grants.is_ok()),
+            identity: self.registry.caller.identity().cloned(),
+            expires_at_ms: self.registry.caller.expires_at_ms(access),
             roles: grants.as_ref().map_or_default(|_| self.registry.caller.roles(access)),
             rules: grants.as_ref().map_or_default(Grants::rules),
             token_problem: problem.map(ToString::to_string),
@@ -438,7 +451,7 @@ impl AccessRequests<'_> {
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "passed to `write`")]
-fn changed(outcome: Outcome) -> Option<Effect> {
+pub(super) fn changed(outcome: Outcome) -> Option<Effect> {
     let Outcome::AccessChanged { effect } = outcome else {
         return None;
     };

@@ -19,7 +19,7 @@ use quorate_model::{Clock, TokenId};
 use quorate_peers::PeerClient;
 use quorate_peers::TokenReport;
 
-use crate::{CallerKey, TaskPolicy, Tasks, deadline::Deadline};
+use crate::{Caller, CallerKey, TaskPolicy, Tasks, deadline::Deadline};
 
 /// The interval at which a member copies the records of the others.
 const COPY_INTERVAL: Duration = Duration::from_secs(5);
@@ -74,9 +74,11 @@ impl TokenUses {
         uses
     }
 
-    /// Records a request or a stream, if its caller has a valid token.
-    pub(crate) fn begin_call(&self, caller: CallerKey) -> Option<OpenCall> {
-        let CallerKey::Token(id) = caller else { return None };
+    /// Records a request or a stream, if its caller has a valid token of the state.
+    pub(crate) fn begin_call(&self, caller: &Caller) -> Option<OpenCall> {
+        let (CallerKey::Token(id), None) = (caller.key(), caller.identity()) else {
+            return None;
+        };
         let record = self.record(id);
         record.last_used_ms.store(self.clock.wall_ms(), Ordering::Relaxed);
         Some(OpenCall {

@@ -19,6 +19,9 @@ use crate::{
     registry::Shared,
 };
 
+/// More than the identity of a JWT adds to a log entry, with the longest names, roles and rules.
+const IDENTITY_LEN_MAX: usize = 12 << 10;
+
 /// Authorizes the items of a batch for its caller.
 struct BatchAuthorizer<'a> {
     registry: &'a CallerRegistry,
@@ -106,7 +109,9 @@ impl CatalogWrites<'_> {
     }
 
     fn pack(self, mutations: Entry, request_key: Option<RequestKey>) -> Result<PackedBatch, Error> {
-        let packer = Packer::new(request_key, self.registry.shared.limits.command_len_max);
+        let reserve = self.registry.caller.identity().map_or(0, |_| IDENTITY_LEN_MAX);
+        let len_max = self.registry.shared.limits.command_len_max;
+        let packer = Packer::new(request_key, len_max.saturating_sub(reserve));
         let packer = packer.map_err(|error| Error::Internal {
             problem: format!("a batch cannot be encoded: {error}"),
         })?;

@@ -98,7 +98,7 @@ impl BatchRun {
             }
             let proposed = wave
                 .into_iter()
-                .map(|entry| context.propose(entry, access, is_only_entry));
+                .map(|entry| context.propose(entry, access.clone(), is_only_entry));
             blocked_by = self.record_wave(join_all(proposed).await);
         }
         self
@@ -141,7 +141,7 @@ impl<Q: ConsensusApi, A: AuthorizeItems> BatchContext<'_, Q, A> {
         loop {
             let positions: Vec<_> = items.iter().map(|(position, _)| *position).collect();
             // Only the bytes stay during the wait, so that the next request reuses the memory of the items.
-            let command = self.encode(items, access);
+            let command = self.encode(items, access.clone());
             let mut applied = match command.clone() {
                 Ok((bytes, cost)) => self.propose_command(bytes, cost, is_only_entry).await,
                 Err(error) => Err(error),

@@ -136,9 +136,8 @@ impl LeaseRequests<'_> {
             .registry
             .authorize_read(needs, Consistency::Linearizable, deadline)
             .await?;
-        let existing = view
-            .state
-            .lease_for_grant(owner, incarnation, self.registry.caller.token_id());
+        let sender = self.registry.author(&view.state).sender;
+        let existing = view.state.lease_for_grant(owner, incarnation, sender.as_ref());
         let Some(record) = existing.filter(|record| is_unchanged(record)) else {
             return Ok(None);
         };

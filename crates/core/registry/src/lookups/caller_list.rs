@@ -72,6 +72,10 @@ impl CallerHandler for Registry {
         Box::pin(own_records(self.shared.clone(), query, operable))
     }
 
+    fn refresh_keys(&self, issuers: Vec<quorate_model::IssuerName>) -> BoxFuture<'static, ()> {
+        Box::pin(self.shared.key_refresh.request(issuers))
+    }
+
     fn token_report(&self) -> TokenReport {
         self.shared.token_uses.report(self.shared.has_admin_token())
     }

@@ -81,12 +81,19 @@ impl LookupRequests<'_> {
         let source = self.registry.caller.source();
         let label = source.label.as_ref()?;
         let has_valid_token = label.has_own_token && matches!(self.registry.caller_key(), CallerKey::Token(_));
+        // Like the description of a token, it replaces the id that the client has chosen.
+        let identity = self.registry.caller.identity().filter(|_| has_valid_token);
+        let subject = identity.and_then(|it| {
+            let subject = it.subject().as_str();
+            let start = subject.ceil_char_boundary(subject.len().saturating_sub(quorate_model::limits::OWNER_LEN_MAX));
+            subject[start..].parse().ok()
+        });
         Some(Lookup {
             scope,
             api: label.api,
             address: source.address.map(|address| address.ip().to_canonical()),
             token: self.registry.caller.token_id().filter(|_| has_valid_token),
-            client: client.or(label.client.as_ref()).cloned(),
+            client: subject.or_else(|| client.or(label.client.as_ref()).cloned()),
             versions: version.cloned().map_or(Versions::Any, Versions::Matching),
         })
     }

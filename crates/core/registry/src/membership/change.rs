@@ -74,7 +74,7 @@ impl Membership {
         let retry_until = self.clock.now() + RETRY_TIMEOUT;
         let mut backoff = LEADER_RETRY;
         loop {
-            let error = match self.try_change(request, author, deadline).await {
+            let error = match self.try_change(request, author.clone(), deadline).await {
                 Ok(outcome) => return Ok(outcome),
                 Err(ChangeFailure::Final(error)) => return Err(error),
                 Err(ChangeFailure::Retryable(error)) => error,

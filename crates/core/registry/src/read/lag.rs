@@ -33,13 +33,15 @@ impl CallerRegistry {
 
 impl Registry {
     /// The caller that another member has authenticated. The state of this member determines its permissions.
-    pub fn authenticate_for_peer(&self, sender: Sender, source: RequestSource) -> Caller {
+    pub fn authenticate_for_peer(&self, sender: &Sender, source: RequestSource) -> Caller {
         let state = self.shared.consensus.view();
         let credential = match sender {
             Sender::Administrator => Credential::Administrator,
             Sender::Token(id) => {
-                (state.access().token(id)).map_or(Credential::None, |it| Credential::Token(id, it.hash))
+                (state.access().token(*id)).map_or(Credential::None, |it| Credential::Token(*id, it.hash))
             }
+            // Members do not forward these.
+            Sender::Jwt(_) => Credential::None,
         };
         Caller::new(credential, source)
     }

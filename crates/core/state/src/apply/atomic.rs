@@ -18,7 +18,7 @@ const EXAMINED_MAX: usize = 16_384;
 /// Why a batch has no effect, with the position of the mutation if one was rejected.
 type Failure = (Option<usize>, Rejection);
 
-pub(super) fn apply(state: &mut State, batch: &AtomicBatch, sender: Option<Sender>) -> Applied {
+pub(super) fn apply(state: &mut State, batch: &AtomicBatch, sender: Option<&Sender>) -> Applied {
     let count = batch.mutations().count();
     if batch.operations.len().max(batch.conditions.len()) > limits::BATCH_ITEMS_MAX {
         let limit = Limit::BatchItems;
@@ -64,7 +64,7 @@ fn retained(state: &State, key: &RequestKey, digest: u64, count: usize) -> Optio
     is_used.then(|| outcomes.collect())
 }
 
-fn execute_or_undo(state: &mut State, batch: &AtomicBatch, sender: Option<Sender>) -> (Vec<ItemOutcome>, Vec<Event>) {
+fn execute_or_undo(state: &mut State, batch: &AtomicBatch, sender: Option<&Sender>) -> (Vec<ItemOutcome>, Vec<Event>) {
     let mut before = state.clone();
     let executed = execute(state, batch, sender).and_then(|(outcomes, mut events)| {
         let checked = quota_rules::check_batch(&mut before, state, batch, &mut events);
@@ -85,7 +85,7 @@ fn execute_or_undo(state: &mut State, batch: &AtomicBatch, sender: Option<Sender
 fn execute(
     state: &mut State,
     batch: &AtomicBatch,
-    sender: Option<Sender>,
+    sender: Option<&Sender>,
 ) -> Result<(Vec<ItemOutcome>, Vec<Event>), Failure> {
     let enforced = sender.filter(|_| state.access().is_enforced());
     let roles = enforced.map(|sender| state.access().roles_of(sender));

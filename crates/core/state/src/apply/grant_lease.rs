@@ -17,7 +17,7 @@ pub(super) fn apply_guarded(
     (owner, incarnation): (Option<Owner>, Incarnation),
     (ttl, remove_after): (LeaseTtl, RemoveAfter),
     granted_at_ms: u64,
-    sender: Option<Sender>,
+    sender: Option<&Sender>,
 ) -> Applied {
     let grant = LeaseGrant {
         owner,
@@ -29,7 +29,7 @@ pub(super) fn apply_guarded(
     apply(state, &grant, Guarding::Guarded, sender)
 }
 
-pub(super) fn apply(state: &mut State, requested: &LeaseGrant, guarding: Guarding, sender: Option<Sender>) -> Applied {
+pub(super) fn apply(state: &mut State, requested: &LeaseGrant, guarding: Guarding, sender: Option<&Sender>) -> Applied {
     let (lease, effect) = grant(state, requested, guarding, sender)?;
     let outcome = Outcome::LeaseGranted {
         id: lease.id,
@@ -45,7 +45,7 @@ pub(super) fn apply_with_secret(
     state: &mut State,
     requested: &LeaseGrant,
     hash: Incarnation,
-    sender: Option<Sender>,
+    sender: Option<&Sender>,
 ) -> Applied {
     let (outcome, events) = apply(state, requested, Guarding::Guarded, sender)?;
     if let Outcome::LeaseGranted { id, .. } = &outcome {
@@ -61,9 +61,13 @@ pub(super) fn grant(
     state: &mut State,
     requested: &LeaseGrant,
     guarding: Guarding,
-    sender: Option<Sender>,
+    sender: Option<&Sender>,
 ) -> Result<(Lease, Effect), Rejection> {
-    let existing = state.lease_for_grant(requested.owner.as_ref(), requested.incarnation, state.sender_token());
+    let existing = state.lease_for_grant(
+        requested.owner.as_ref(),
+        requested.incarnation,
+        state.sender_with_token(),
+    );
     if let Some(record) = existing {
         // Retained outcomes contain these texts, so they must never change.
         let kind = match (record.strict(), record.is_unguarded(), guarding) {

@@ -22,7 +22,7 @@ pub(crate) use locks::{LeaseEnd, end_lease};
 pub(crate) use sessions::end_failed_sessions;
 
 /// With a request key, looks the outcome up before any validation: the state has changed since the first attempt.
-pub(super) fn apply(state: &mut State, write: &KeyWrite, sender: Option<Sender>) -> Applied {
+pub(super) fn apply(state: &mut State, write: &KeyWrite, sender: Option<&Sender>) -> Applied {
     write.transaction.check_counts()?;
     let mut events = Vec::new();
     let Some(key) = &write.key else {
@@ -48,7 +48,7 @@ pub(super) fn apply(state: &mut State, write: &KeyWrite, sender: Option<Sender>)
     Ok((outcome.into(), events))
 }
 
-pub(super) fn apply_consul(state: &mut State, command: &ConsulCommand, sender: Option<Sender>) -> Applied {
+pub(super) fn apply_consul(state: &mut State, command: &ConsulCommand, sender: Option<&Sender>) -> Applied {
     let write = match command {
         ConsulCommand::Write(write) => write,
         ConsulCommand::CreateSession(grant) => return sessions::create(state, grant, sender),
@@ -75,7 +75,7 @@ pub(super) fn set_store_size(state: &mut State, size: StoreSize) -> (Outcome, Ve
     (Outcome::Mutated(MutationOutcome::Transacted(outcome)), Vec::new())
 }
 
-fn execute(state: &mut State, write: &KeyWrite, sender: Option<Sender>, events: &mut Vec<Event>) -> ItemOutcome {
+fn execute(state: &mut State, write: &KeyWrite, sender: Option<&Sender>, events: &mut Vec<Event>) -> ItemOutcome {
     let stamp = stamp(state, write.written_at_ms, sender, write.transaction.comment.clone());
     locks::remove_past_delays(state);
     let plan = operations::plan(state, write, stamp)?;
@@ -83,10 +83,7 @@ fn execute(state: &mut State, write: &KeyWrite, sender: Option<Sender>, events: 
     Ok(MutationOutcome::Transacted(plan.commit(state, events)))
 }
 
-fn stamp(state: &State, written_at_ms: u64, sender: Option<Sender>, comment: Comment) -> Stamp {
-    let author = sender.map(|sender| match sender {
-        Sender::Token(id) => Author::Token(id),
-        Sender::Administrator => Author::Administrator,
-    });
+fn stamp(state: &State, written_at_ms: u64, sender: Option<&Sender>, comment: Comment) -> Stamp {
+    let author = sender.map(|sender| sender.token().map_or(Author::Administrator, Author::Token));
     Stamp::new(state.revision(), Some(written_at_ms), author, comment)
 }

@@ -10,7 +10,7 @@ use crate::{Rejection, Requirement, Sender, State};
 ///
 /// The member has checked the same rule against an older view, in which a lease may have had other instances, or may not
 /// have existed. After this rejection it checks again, and refuses the caller.
-pub(super) fn check_use(state: &State, requirement: &Requirement<'_>, sender: Sender) -> Result<(), Rejection> {
+pub(super) fn check_use(state: &State, requirement: &Requirement<'_>, sender: &Sender) -> Result<(), Rejection> {
     if !state.access().is_enforced() {
         return Ok(());
     }
@@ -32,7 +32,7 @@ fn leases_of(state: &State, requirement: &Requirement<'_>) -> BTreeSet<LeaseId> 
         Requirement::Keys(write) => write.leases().collect(),
         Requirement::Verbs(verbs) => verbs.leases().collect(),
         Requirement::Grant(owner, incarnation) | Requirement::StrictGrant(owner, incarnation) => state
-            .lease_used_by_grant(owner, incarnation, state.sender_token())
+            .lease_used_by_grant(owner, incarnation, state.sender_with_token())
             .into_iter()
             .collect(),
         Requirement::Lease(lease) => [lease].into(),

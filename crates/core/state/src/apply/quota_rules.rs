@@ -58,7 +58,9 @@ const DISPLACED_MAX: usize = 256;
 const SEARCHED_MAX: usize = 2_000;
 
 pub(super) fn set(state: &mut State, pattern: &KeyPattern, limits: QuotaLimits) -> Applied {
-    Ok((Outcome::QuotaSet(state.set_quota(pattern, limits)?), Vec::new()))
+    let outcome = state.set_quota(pattern, limits)?;
+    state.follow_removal(&quorate_model::ObjectName::Quota(pattern.clone()));
+    Ok((Outcome::QuotaSet(outcome), Vec::new()))
 }
 
 /// Applies a mutation that is not part of an atomic batch, and adds its events.

@@ -1,6 +1,6 @@
 //! `SetServiceSettings`: changes the guard settings, the default TTL and the minimum of a service.
 
-use quorate_model::{MinAvailable, ServiceKey, ServiceSettings, SettingsPatch};
+use quorate_model::{MinAvailable, ObjectName, ServiceKey, ServiceSettings, SettingsPatch};
 
 use super::{Applied, failover_event};
 use crate::{Counted, Effect, Outcome, State};
@@ -32,6 +32,7 @@ pub(super) fn apply(
     } else {
         state.put_settings(service, settings);
         state.put_minimum(service, min_available);
+        state.follow_removal(&ObjectName::Service(service.clone()));
         Effect::Changed
     };
     // The minimum decides about suspect instances.

@@ -1,12 +1,13 @@
 //! The table of the properties of commands: who may send each one, whether it grows the state, and its feature level.
 
 use quorate_model::{
-    AnyOverrideTarget, ClusterAction, FeatureLevel, Incarnation, LeaseId, Owner, Permission, RequestKey, RuleKind,
-    ServiceAction, old_rules,
+    AnyOverrideTarget, ClusterAction, FeatureLevel, Incarnation, LeaseId, Owner, Permission, RequestKey, Role,
+    RuleKind, ServiceAction, old_rules,
 };
 
 use crate::{
-    AtomicBatch, Command, ConsulCommand, CopyWrite, KeyWrite, LeaseGrant, Mutation, Verbs, consul::SESSION_OWNER,
+    AtomicBatch, Command, ConsulCommand, CopyWrite, KeyWrite, LeaseGrant, LoginCommand, Mutation, Verbs,
+    consul::SESSION_OWNER,
 };
 
 /// The properties of a command, which members need before they apply it.
@@ -101,10 +102,7 @@ impl Command {
             }
             Self::RaiseGuard { scope, .. } => caller(Permission::to_guard(scope)).growing().affecting_others(),
             Self::DropGuard { scope } => caller(Permission::to_guard(scope)).affecting_others(),
-            Self::WriteKeys(write) => CommandProperties {
-                grows: write.transaction.grows(),
-                ..CommandProperties::new(Requirement::Keys(write)).at(old_rules::KEYS)
-            },
+            Self::WriteKeys(write) => CommandProperties::of_keys(write).at(old_rules::KEYS),
             // Programs have to elect their leaders while a disk is full, too.
             Self::GrantStrictLease(grant, _) => {
                 let requirement = Requirement::StrictGrant(grant.owner.as_ref(), grant.incarnation);
@@ -112,13 +110,14 @@ impl Command {
             }
             Self::Consul(command) => CommandProperties::of_consul(command).at(old_rules::KEYS),
             Self::WriteCopies(write) => CommandProperties::of_copies(write).at(old_rules::MIRRORS),
-            Self::SetRole { role } if role.sets(RuleKind::Mirror) => access().growing().at(old_rules::MIRRORS),
             Self::SetQuota(..) => caller(Permission::Cluster(ClusterAction::Manage)).at(old_rules::QUOTAS),
             Self::SetStoreSize(_) => caller(Permission::Cluster(ClusterAction::Manage)).at(old_rules::KEYS),
             Self::SetRoleIf(..) => access().growing().at(old_rules::ROLE_CONDITIONS),
-            Self::SetRole { role } if role.sets(RuleKind::Keys) => access().growing().at(old_rules::KEYS),
-            Self::SetRole { .. } | Self::CreateToken { .. } => access().growing(),
+            Self::SetRole { role } => access().growing().at(level_of_role(role)),
+            Self::CreateToken { .. } => access().growing(),
             Self::SetEnforcement { .. } | Self::DeleteRole { .. } | Self::RevokeToken { .. } => access(),
+            Self::Login(command) => CommandProperties::of_login(command).at(FeatureLevel::LOGINS),
+            Self::SetSource(object, _) => caller(object.permission()).growing().at(FeatureLevel::LOGINS),
             Self::EndLeases(_) => access().at(old_rules::TOKEN_SHARES),
             Self::LapseRestoredLeases { .. } => member().affecting_others().at(FeatureLevel::LAST_RESORT),
             Self::RecordUse(crate::RecordedUse::ClientBound(_)) => member().at(FeatureLevel::CLIENT_BOUND),
@@ -140,6 +139,16 @@ impl Command {
     }
 }
 
+fn level_of_role(role: &Role) -> FeatureLevel {
+    if role.sets(RuleKind::Mirror) {
+        old_rules::MIRRORS
+    } else if role.sets(RuleKind::Keys) {
+        old_rules::KEYS
+    } else {
+        old_rules::ACCESS
+    }
+}
+
 // === impl CommandProperties ===
 
 impl<'a> CommandProperties<'a> {
@@ -154,6 +163,13 @@ impl<'a> CommandProperties<'a> {
 
     fn of_grant(grant: &'a LeaseGrant) -> Self {
         Self::new(Requirement::Grant(grant.owner.as_ref(), grant.incarnation)).growing()
+    }
+
+    fn of_keys(write: &'a KeyWrite) -> Self {
+        Self {
+            grows: write.transaction.grows(),
+            ..Self::new(Requirement::Keys(write))
+        }
     }
 
     fn of_consul(command: &'a ConsulCommand) -> Self {
@@ -174,6 +190,19 @@ impl<'a> CommandProperties<'a> {
                 Self::new(requirement).growing().at(old_rules::IMPORTED_TOKENS)
             }
             ConsulCommand::DestroySession(id) => Self::new(Requirement::Lease(id.lease())),
+        }
+    }
+
+    fn of_login(command: &LoginCommand) -> Self {
+        let caller = |permission| Self::new(Requirement::Permission(permission));
+        let access = || caller(Permission::Cluster(ClusterAction::ManageAccess));
+        match command {
+            LoginCommand::SetIssuer(..) => access().growing(),
+            // An operator has to be able to block a subject while a disk is full, too.
+            LoginCommand::DeleteIssuer(_) | LoginCommand::SetBlocked(..) => access(),
+            LoginCommand::SetKeys(..) => Self::new(Requirement::Member),
+            LoginCommand::LogIn(..) => caller(Permission::Token).growing(),
+            LoginCommand::LogOut(_) => caller(Permission::Token),
         }
     }
 

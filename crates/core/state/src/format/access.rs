@@ -1,11 +1,11 @@
 //! Stored format of roles, tokens and senders.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use quorate_model::{InvalidValue, Role, RoleName, RuleKind, Token, TokenHash, TokenId};
 use serde::{Deserialize, Serialize};
 
-use super::value::Text;
+use super::{logins::IdentityV1, value::Text};
 use crate::{Command, Sender};
 
 /// Rules are stored as text, in the form in which they are parsed.
@@ -44,6 +44,7 @@ pub(crate) struct TokenV1 {
 pub(crate) enum SenderV1 {
     Token(u64),
     Administrator,
+    Jwt(Box<IdentityV1>),
 }
 
 /// The rules of one kind.
@@ -171,6 +172,7 @@ impl From<Sender> for SenderV1 {
         match sender {
             Sender::Token(id) => Self::Token(id.get()),
             Sender::Administrator => Self::Administrator,
+            Sender::Jwt(identity) => Self::Jwt(Box::new(identity.as_ref().into())),
         }
     }
 }
@@ -182,6 +184,7 @@ impl TryFrom<SenderV1> for Sender {
         match sender {
             SenderV1::Token(id) => id.try_into().map(Self::Token),
             SenderV1::Administrator => Ok(Self::Administrator),
+            SenderV1::Jwt(identity) => Ok(Self::Jwt(Arc::new((*identity).try_into()?))),
         }
     }
 }

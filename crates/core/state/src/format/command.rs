@@ -15,6 +15,7 @@ use super::{
     governance::{GovernanceCommandV1, parse_settings, settings_v1},
     guard::GuardScopeV1,
     keys::KeyWriteV1,
+    logins::LoginCommandV1,
     mutation::{
         DeregisterV1, DrainV1, ForceAvailabilityV1, MutationV1, RegisterCheckedV1, RegisterV1, RegisterWithLeaseV1,
         ReportCheckV1, SetAvailabilityV1, UpdateV1,
@@ -142,6 +143,9 @@ pub(crate) enum CommandV1 {
     LapseRestoredLeases(LeadershipV1, Vec<(u64, u64)>),
     /// Milliseconds since the Unix epoch.
     RecordBackup(u64),
+    Login(Box<LoginCommandV1>),
+    /// An object and its source.
+    SetSource(Text, Text),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -243,6 +247,8 @@ impl From<&Command> for CommandV1 {
             Command::SetStoreSize(size) => Self::SetStoreSize(size.get()),
             Command::Consul(command) => Self::Consul(command.as_ref().into()),
             Command::WriteCopies(write) => super::copies::write_v1(write),
+            Command::Login(command) => Self::Login(Box::new(command.as_ref().into())),
+            Command::SetSource(object, source) => Self::SetSource(object.to_string().into(), source.as_str().into()),
         }
     }
 }
@@ -314,6 +320,8 @@ impl TryFrom<CommandV1> for Command {
             CommandV1::Governance(command) => command.try_into()?,
             CommandV1::WriteCopies(write) => Self::WriteCopies(Box::new(write.try_into()?)),
             CommandV1::SetRoleWithMirrors(role) => role.try_into().map(|role| Self::SetRole { role })?,
+            CommandV1::Login(command) => Self::Login(Box::new((*command).try_into()?)),
+            CommandV1::SetSource(object, source) => Self::SetSource(object.parse()?, source.parse()?),
             CommandV1::SetQuota(quota) => quota.parse(Self::SetQuota)?,
             CommandV1::SetStoreSize(size) => Self::SetStoreSize(size.try_into()?),
             CommandV1::SetRoleWithKeys(role, keys) => role.with_key_rules(&keys).map(|role| Self::SetRole { role })?,

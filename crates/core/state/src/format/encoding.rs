@@ -42,13 +42,15 @@ impl Command {
             address,
             fan_out_max,
         } = authorization;
-        let author = AuthorV1::from(Author { sender, address });
+        let author = |sender| AuthorV1::from(Author { sender, address });
         let sealed = match (rules.map(Revision::get), sender, fan_out_max) {
-            (rules, _, Some(FanOut(max))) => {
-                envelope::seal(Kind::Command, SCHEMA_WITH_FAN_OUT, &(rules, author, max, command))
-            }
-            (rules, _, None) if address.is_some() => {
-                envelope::seal(Kind::Command, SCHEMA_WITH_AUTHOR, &(rules, author, command))
+            (rules, sender, Some(FanOut(max))) => envelope::seal(
+                Kind::Command,
+                SCHEMA_WITH_FAN_OUT,
+                &(rules, author(sender), max, command),
+            ),
+            (rules, sender, None) if address.is_some() => {
+                envelope::seal(Kind::Command, SCHEMA_WITH_AUTHOR, &(rules, author(sender), command))
             }
             (None, None, None) => envelope::seal(Kind::Command, SCHEMA, &command),
             (Some(rules), None, None) => envelope::seal(Kind::Command, SCHEMA_AUTHORIZED, &(rules, command)),
@@ -176,14 +178,14 @@ impl Mutation {
 impl Authorization {
     /// The bytes that the address and the fan-out add to an encoded command. Limits do not count them, so that a command
     /// which fits at one feature level fits at all levels, from any address.
-    pub fn uncounted_len(self) -> usize {
+    pub fn uncounted_len(&self) -> usize {
         let counted = Self {
             address: None,
             fan_out_max: None,
-            ..self
+            ..self.clone()
         };
         let [with, without] =
-            [self, counted].map(|it| Command::PassTime.encode_authorized(it).map_or(0, |it| it.len()));
+            [self.clone(), counted].map(|it| Command::PassTime.encode_authorized(it).map_or(0, |it| it.len()));
         with.saturating_sub(without)
     }
 }

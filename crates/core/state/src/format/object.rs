@@ -3,8 +3,8 @@
 use bincode::Options as _;
 use quorate_model::{
     CheckState, Checks, ClusterId, Epoch, FeatureLevel, Generation, GuardScope, Instance, InstanceParts, InvalidValue,
-    JoinNonce, Lapse, LeaseId, LogTime, MemberId, MinAvailable, Override, Revision, Role, RuleKind, ServiceKey,
-    ServiceSettings, Token, TokenId, keys::KeyPattern, limits,
+    JoinNonce, Lapse, LeaseId, LogTime, MemberId, MinAvailable, ObjectName, Override, Revision, Role, RuleKind,
+    ServiceKey, ServiceSettings, SourceName, Token, TokenId, keys::KeyPattern, limits,
 };
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
@@ -17,6 +17,7 @@ use super::{
     guard::{GuardScopeV1, GuardStateV1},
     keys::{KeyObjectV1, StrictLeaseV1},
     lease::{ExtendedLeaseV1, GuardingV1, LapseV1, LeaseOfTokenV1, LeaseV1},
+    logins::LoginObjectV1,
     outcome::ItemOutcomeV1,
     overrides::{OverrideTargetV1, OverrideV1},
     quota::QuotaV1,
@@ -32,6 +33,7 @@ use crate::{
     guards::{AgingCursor, GuardState},
     keys::KeyObject,
     leases::{OutcomeKey, RetainedOutcome},
+    logins::LoginObject,
     probers::Probers,
     retained_drains::RetainedDrain,
 };
@@ -130,6 +132,9 @@ pub(crate) enum ObjectV1 {
     ClientBound(u32),
     /// Milliseconds since the Unix epoch.
     LastBackup(u64),
+    Login(Box<LoginObjectV1>),
+    /// An object and its source.
+    Source(Text, Text),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -216,6 +221,8 @@ pub(crate) enum Object {
     LastBackup(u64),
     Quota(KeyPattern, QuotaLimits),
     Query(quorate_model::prepared_query::StoredQuery),
+    Login(LoginObject),
+    Source(ObjectName, SourceName),
 }
 
 /// Hash of an object, which is part of the state hash.
@@ -316,6 +323,10 @@ impl ObjectV1 {
         }
     }
 
+    pub(crate) fn source(object: &ObjectName, source: &SourceName) -> Self {
+        Self::Source(object.to_string().into(), text(source))
+    }
+
     pub(crate) fn settings(service: &ServiceKey, settings: ServiceSettings) -> Self {
         Self::ServiceSettings {
             service: service.into(),
@@ -331,6 +342,12 @@ impl From<&Role> for ObjectV1 {
             Some(rules) => Self::RoleWithKeys(role.into(), rules),
             None => Self::Role(role.into()),
         }
+    }
+}
+
+impl From<&LoginObject> for ObjectV1 {
+    fn from(object: &LoginObject) -> Self {
+        Self::Login(Box::new(object.into()))
     }
 }
 
@@ -416,6 +433,8 @@ impl TryFrom<ObjectV1> for Object {
             ObjectV1::RetainedDrain(drain) => Self::RetainedDrain(drain.try_into()?),
             ObjectV1::ProbeFailure(failure) => Self::ProbeFailure(failure.try_into()?),
             ObjectV1::Quota(quota) => quota.parse(Self::Quota)?,
+            ObjectV1::Login(object) => Self::Login((*object).try_into()?),
+            ObjectV1::Source(object, source) => Self::Source(object.parse()?, source.parse()?),
             ObjectV1::XdsUse => Self::XdsUse,
             ObjectV1::ClientBound(seconds) => Self::ClientBound(seconds),
             ObjectV1::LastBackup(at_ms) => Self::LastBackup(at_ms),

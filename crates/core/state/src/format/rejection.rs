@@ -42,6 +42,7 @@ pub(crate) enum RejectionV1 {
     Quota(QuotaRejectionV1),
     QueryNameTaken,
     FanOutExceeded { actual: u32 },
+    AccessChangeRefused { reason: String },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -124,6 +125,7 @@ impl From<&Rejection> for RejectionV1 {
             Rejection::RoleNotFound { role } => Self::RoleNotFound {
                 role: role.as_str().into(),
             },
+            Rejection::AccessChangeRefused { reason } => Self::AccessChangeRefused { reason: reason.clone() },
             Rejection::RoleInUse { tokens } => Self::RoleInUse { tokens: *tokens },
             Rejection::BuiltInRole => Self::BuiltInRole,
             Rejection::TokenExists => Self::TokenExists,
@@ -180,6 +182,7 @@ impl TryFrom<RejectionV1> for Rejection {
             RejectionV1::RoleNotFound { role } => Self::RoleNotFound {
                 role: role.as_str().try_into()?,
             },
+            RejectionV1::AccessChangeRefused { reason } => Self::AccessChangeRefused { reason },
             RejectionV1::RoleInUse { tokens } => Self::RoleInUse { tokens },
             RejectionV1::BuiltInRole => Self::BuiltInRole,
             RejectionV1::TokenExists => Self::TokenExists,

@@ -56,7 +56,7 @@ impl State {
             return;
         }
         let team = self.access.team_of(&before.key().service_key());
-        let token = self.lease_token_of(before).or(self.sender_token);
+        let token = self.lease_token_of(before).or(self.sender_token());
         for (subject, has_failed) in self.probe_results(team, before, after) {
             if let Some(outdated) = self.failed_probes.remove(&subject) {
                 self.remove_from_hash(&ObjectV1::from(&outdated));

@@ -143,7 +143,7 @@ impl State {
     /// Lets the tokens that may save snapshots now do so when those contain keys, so that no backup stops.
     pub(crate) fn record_backup_tokens(&mut self) {
         let needs_exception = |id: &TokenId| {
-            let roles = self.access.roles_of(Sender::Token(*id));
+            let roles = self.access.roles_of(&Sender::Token(*id));
             let allows = |permission| roles.iter().any(|role| role.allows(&permission));
             allows(Permission::Cluster(ClusterAction::Read).into())
                 && allows(Permission::AllServices(ServiceAction::Read).into())

@@ -17,9 +17,12 @@ const LEFT_LEASES_MAX: usize = 4;
 impl State {
     /// Records the token and the team of the sender in a new lease.
     pub(crate) fn created_by_sender(&self, record: LeaseRecord) -> LeaseRecord {
-        let token = self.sender_token();
-        let team = token.and_then(|id| Team::new(self.access().token(id)?.roles()));
-        record.with_token(token).with_team(team)
+        let team = self.sender_with_token().and_then(|sender| match sender {
+            Sender::Token(id) => Team::new(self.access().token(*id)?.roles()),
+            Sender::Jwt(identity) => Team::new(&identity.team()),
+            Sender::Administrator => None,
+        });
+        record.with_token(self.sender_token()).with_team(team)
     }
 
     /// The creator of the lease of an instance.
@@ -46,16 +49,17 @@ impl State {
         &self,
         owner: Option<&Owner>,
         incarnation: Incarnation,
-        token: Option<TokenId>,
+        sender: Option<&Sender>,
     ) -> Option<&LeaseRecord> {
+        let token = sender.and_then(Sender::token);
         let candidates = || self.leases().of_holder(owner, incarnation);
         let is_judged = self.access().is_enforced() && self.feature_level() >= old_rules::TOKEN_SHARES;
         let oldest = candidates().next()?;
         candidates().find(|record| record.token() == token).or_else(|| {
-            let Some(token) = token.filter(|_| is_judged) else {
+            let Some(sender) = sender.filter(|_| is_judged && token.is_some()) else {
                 return Some(oldest);
             };
-            let roles = self.access().roles_of(Sender::Token(token));
+            let roles = self.access().roles_of(sender);
             candidates().find(|record| !self.is_protected(record) || record.may_be_used_by(&roles))
         })
     }
@@ -65,9 +69,9 @@ impl State {
         &self,
         owner: Option<&Owner>,
         incarnation: Incarnation,
-        token: Option<TokenId>,
+        sender: Option<&Sender>,
     ) -> Option<LeaseId> {
-        let record = self.lease_for_grant(owner, incarnation, token)?;
+        let record = self.lease_for_grant(owner, incarnation, sender)?;
         self.is_protected(record).then(|| record.lease().id)
     }
 
@@ -75,13 +79,11 @@ impl State {
     /// A narrower token has created them, and an agent of 0.3.0 neither finds nor reports them.
     pub(crate) fn leases_left_by_agent(&self, owner: Option<&Owner>, incarnation: Incarnation) -> Vec<LeaseId> {
         let is_agent = owner.is_some_and(|it| it.as_str().starts_with(AGENT_OWNER_PREFIX));
-        let token = self
-            .sender_token()
-            .filter(|_| is_agent && self.feature_level() >= old_rules::TOKEN_SHARES);
-        let Some(roles) = token.map(|id| self.access().roles_of(Sender::Token(id))) else {
+        let sender = self.sender_with_token().filter(|_| is_agent);
+        let Some(roles) = sender.map(|sender| self.access().roles_of(sender)) else {
             return Vec::new();
         };
-        let granted = self.lease_for_grant(owner, incarnation, token).map(|it| it.lease().id);
+        let granted = self.lease_for_grant(owner, incarnation, sender).map(|it| it.lease().id);
         (self.leases().of_holder(owner, incarnation))
             .filter(|it| Some(it.lease().id) != granted && it.can_be_abandoned() && it.may_be_used_by(&roles))
             .map(|it| it.lease().id)

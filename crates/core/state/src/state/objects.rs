@@ -17,6 +17,7 @@ use crate::{
     format::{ObjectV1, object_hash},
     guards::{AgingCursor, Fault, GuardState, Guards},
     leases::{LapseState, Leases, OutcomeKey, RetainedOutcome},
+    logins::LoginObject,
     member_ids::MemberIds,
     overrides::Overrides,
     probers::Probers,
@@ -641,6 +642,23 @@ impl State {
         let removed = self.access.remove_token(id);
         if let Some(token) = &removed {
             self.remove_from_hash(&ObjectV1::from(&**token));
+        }
+        removed.is_some()
+    }
+
+    /// Creates or replaces an issuer, a block or the token of a login. Returns whether it is new.
+    pub(crate) fn put_login_object(&mut self, object: LoginObject) -> bool {
+        let existed = self.remove_login_object(&object);
+        self.add_to_hash(&ObjectV1::from(&object));
+        self.access.logins_mut().insert(object);
+        !existed
+    }
+
+    /// Returns whether it existed.
+    pub(crate) fn remove_login_object(&mut self, object: &LoginObject) -> bool {
+        let removed = self.access.logins_mut().remove(object);
+        if let Some(removed) = &removed {
+            self.remove_from_hash(&ObjectV1::from(removed));
         }
         removed.is_some()
     }

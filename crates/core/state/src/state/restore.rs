@@ -41,6 +41,8 @@ impl State {
         let creators = self.creators.tokens.clone().into_iter();
         let mirrors = self.mirrors.clone().into_iter();
         let (roles, tokens) = self.access.clone().into_parts();
+        let logins = self.access.logins().clone().into_objects();
+        let sources = self.sources.clone().into_iter();
         cluster
             .into_iter()
             .chain(ObjectV1::feature_level(self.feature_level))
@@ -73,6 +75,8 @@ impl State {
             .chain(mirrors.map(|mirror| ObjectV1::MirrorUse((&mirror).into())))
             .chain((self.client_bound_s > 0).then_some(ObjectV1::ClientBound(self.client_bound_s)))
             .chain(self.last_backup_ms.map(ObjectV1::LastBackup))
+            .chain(logins.map(|object| ObjectV1::from(&object)))
+            .chain(sources.map(|(object, source)| ObjectV1::source(&object, &source)))
             .chain(self.wall_ms().map(ObjectV1::WallTime))
             .chain(self.keys.clone().into_objects())
     }
@@ -111,6 +115,8 @@ impl State {
             + self.mirrors.len()
             + usize::from(self.client_bound_s > 0)
             + usize::from(self.last_backup_ms.is_some())
+            + self.access.logins().object_count()
+            + self.sources.len()
             + usize::from(self.wall_ms > 0)
             + self.keys.object_count()
     }
@@ -142,17 +148,7 @@ impl State {
             Object::Guard { scope, state } => self.bootstrapped.is_some() && self.restore_guard(&scope, &state),
             Object::GuardFaults(scope, faults) => self.confine_guard(&scope, &faults),
             Object::Probers(probers) => self.restore_probers(probers),
-            Object::Enforcement(enforcement) => {
-                let absent = self.access.enforcement() == Enforcement::default();
-                let is_valid = self.supports_access()
-                    && absent
-                    && enforcement != Enforcement::default()
-                    && enforcement.narrowed_at <= self.revision();
-                if is_valid {
-                    self.put_enforcement(enforcement);
-                }
-                is_valid
-            }
+            Object::Enforcement(enforcement) => self.restore_enforcement(enforcement),
             Object::Role(role) => {
                 let is_valid = self.supports_access()
                     && *role.name() != RoleName::admin()
@@ -180,6 +176,8 @@ impl State {
                     && self.raise_client_bound(seconds)
             }
             Object::LastBackup(at_ms) => self.restore_last_backup(at_ms),
+            Object::Login(object) => self.feature_level >= FeatureLevel::LOGINS && self.put_login_object(object),
+            Object::Source(object, source) => self.restore_source(&object, &source),
             Object::Keys(object) => self.restore_key_object(object),
             Object::Deadlines(check, deadlines) => self.restore_deadlines(&check, deadlines),
             Object::Lease(record) => self.bootstrapped.is_some() && self.restore_lease(record),
@@ -205,6 +203,18 @@ impl State {
         let is_valid = self.bootstrapped.is_some() && self.probers.is_none() && probers.revision() <= self.revision();
         if is_valid {
             self.put_probers(probers);
+        }
+        is_valid
+    }
+
+    fn restore_enforcement(&mut self, enforcement: Enforcement) -> bool {
+        let absent = self.access.enforcement() == Enforcement::default();
+        let is_valid = self.supports_access()
+            && absent
+            && enforcement != Enforcement::default()
+            && enforcement.narrowed_at <= self.revision();
+        if is_valid {
+            self.put_enforcement(enforcement);
         }
         is_valid
     }

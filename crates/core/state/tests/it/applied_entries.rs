@@ -27,13 +27,13 @@ fn observe(state: &mut State, sender: Option<Sender>, command: &Command) -> Appl
 #[test]
 fn address_and_fan_out_have_fixed_bytes_that_limits_do_not_count() {
     let encode = |access| Command::PassTime.encode_authorized(access).expect("short");
-    let access = |(rules, sender), (address, fan_out_max)| Authorization {
+    let access = |(rules, sender): (_, Option<u64>), (address, fan_out_max)| Authorization {
         rules,
-        sender,
+        sender: sender.map(bearer),
         address,
         fan_out_max,
     };
-    let (rules, sender) = (Some(Revision::new(9)), Some(bearer(7)));
+    let (rules, sender) = (Some(Revision::new(9)), Some(7));
     let (v4, v6, max) = ("10.0.0.3".parse().ok(), "2001:db8::1".parse().ok(), Some(FanOut(77)));
     let bytes = encode(access((rules, sender), (v4, None)));
     assert_eq!(bytes[HEADER_LEN..][..10], [1, 9, 1, 0, 7, 1, 10, 0, 0, 3]);
@@ -42,8 +42,9 @@ fn address_and_fan_out_have_fixed_bytes_that_limits_do_not_count() {
     for counted in [(None, None), (rules, None), (None, sender), (rules, sender)] {
         for uncounted in [(v4, None), (v6, None), (None, max), (v6, max)] {
             let (with, without) = (access(counted, uncounted), access(counted, (None, None)));
-            assert_eq!(encode(with).len() - with.uncounted_len(), encode(without).len());
-            assert_eq!(Command::decode_authorized(&encode(with)), Ok((Command::PassTime, with)));
+            let bytes = encode(with.clone());
+            assert_eq!(bytes.len() - with.uncounted_len(), encode(without).len());
+            assert_eq!(Command::decode_authorized(&bytes), Ok((Command::PassTime, with)));
         }
     }
 }

@@ -95,6 +95,8 @@ impl Step {
             | Command::SetQuota(..)
             | Command::SetStoreSize(_)
             | Command::Consul(_)
+            | Command::Login(_)
+            | Command::SetSource(..)
             | Command::RevokeToken { .. } => {}
             // 0 is a placeholder here, too.
             Command::ReportChecks { probers, items, .. } => {

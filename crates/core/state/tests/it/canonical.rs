@@ -605,6 +605,7 @@ impl Canonical {
             | Rejection::AccessNarrowed
             | Rejection::RoleNotFound { .. }
             | Rejection::RoleInUse { .. }
+            | Rejection::AccessChangeRefused { .. }
             | Rejection::BuiltInRole
             | Rejection::ShareExhausted { .. }
             | Rejection::ForeignKeys { .. }

@@ -24,6 +24,7 @@ mod keys;
 mod lapses;
 mod leases;
 mod limits;
+mod logins;
 mod membership;
 mod naive;
 mod operator;

@@ -263,6 +263,7 @@ impl Naive {
             Command::DeleteRole { name } => self.delete_role(name),
             Command::CreateToken { token } => self.create_token(token),
             Command::RevokeToken { id } => self.revoke_token(now, *id),
+            Command::Login(_) | Command::SetSource(..) => unreachable!("no step has them"),
         }
     }
 
@@ -363,7 +364,7 @@ fn required_level(command: &Command) -> u8 {
         | Command::CreateToken { .. }
         | Command::RevokeToken { .. } => return 2,
         Command::SetQuota(..) => return 4,
-        Command::LapseRestoredLeases { .. } => return 5,
+        Command::LapseRestoredLeases { .. } | Command::Login(_) | Command::SetSource(..) => return 5,
         Command::Atomic(_)
         | Command::WriteKeys(_)
         | Command::GrantStrictLease(..)

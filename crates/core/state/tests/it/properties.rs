@@ -123,8 +123,8 @@ proptest! {
         let (_, _, log) = run(&steps);
         let (mut state, mut expected) = (State::new(), State::new());
         for (at, command) in log {
-            let sender = (state.feature_level() >= old_rules::SENDERS).then_some(sender);
-            let bytes = authorize_from(&state, &command, sender);
+            let sender = (state.feature_level() >= old_rules::SENDERS).then_some(&sender);
+            let bytes = authorize_from(&state, &command, sender.cloned());
             expected.apply_from(at, &command, sender);
             prop_assert_eq!(Command::decode(&bytes), Ok(command));
             let (outcome, _) = state.apply_encoded(at, &bytes).unwrap();
@@ -138,8 +138,8 @@ proptest! {
         let (mut state, mut naive) = (State::new(), Naive::default());
         for (index, (step, sender)) in (1..).zip(steps) {
             let command = step.resolve(&naive);
-            let expected = naive.apply_from(index, step.stamp_ms(), &command, sender);
-            let found = state.apply_from(step.at(index), &command, Some(sender));
+            let expected = naive.apply_from(index, step.stamp_ms(), &command, &sender);
+            let found = state.apply_from(step.at(index), &command, Some(&sender));
             prop_assert_eq!(found, expected, "entry {}, {:?}", index, command);
             prop_assert_eq!(state.hash(), canonical::hash(&naive), "entry {}, {:?}", index, command);
         }

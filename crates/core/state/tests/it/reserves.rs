@@ -28,7 +28,7 @@ const SIBLING: u64 = 11;
 
 fn send(node: &mut Node, token: u64, command: &Command) -> Outcome {
     let at = position(node.state.applied().get() + 1);
-    node.state.apply_from(at, command, Some(bearer(token))).0
+    node.state.apply_from(at, command, Some(&bearer(token))).0
 }
 
 fn rejection(outcome: Outcome) -> Option<Rejection> {

@@ -2,7 +2,7 @@
 
 use quorate_model::{MemberId, MemberLabel, Token, time_text::format_utc};
 use quorate_state::{
-    Command, ConsulCommand, RecordedUse,
+    Command, ConsulCommand, LoginCommand, RecordedUse,
     applied_entry::{AppliedEntry, ExchangeCause, LeaderChange, MemberSummary, MembersChange},
 };
 
@@ -146,6 +146,26 @@ fn with_members<'a>(mut event: Event, id: MemberId, members: impl Iterator<Item 
     event
 }
 
+/// Logins and logouts are as frequent as registrations, and only the audit has them.
+fn of_login(command: &LoginCommand) -> Option<Event> {
+    let (kind, text) = match command {
+        LoginCommand::SetIssuer(name, _) => (Kind::Changed, format!("the issuer {name} was set")),
+        LoginCommand::DeleteIssuer(name) => (Kind::Removed, format!("the issuer {name} was deleted")),
+        LoginCommand::SetKeys(name, _, Ok(_)) => (Kind::Changed, format!("the keys of the issuer {name} were fetched")),
+        LoginCommand::SetKeys(name, _, Err(problem)) => {
+            let text = format!("the keys of the issuer {name} cannot be fetched: {problem}");
+            (Kind::Changed, text)
+        }
+        LoginCommand::SetBlocked(block, is_blocked) => {
+            let what = if *is_blocked { "blocked" } else { "unblocked" };
+            let text = format!("the subject {} of {} was {what}", block.subject(), block.issuer());
+            (Kind::Changed, text)
+        }
+        LoginCommand::LogIn(..) | LoginCommand::LogOut(_) => return None,
+    };
+    Some(Event::new(Subject::Cluster, Category::Access, kind, text))
+}
+
 fn of_command(command: Option<&Command>) -> Option<Event> {
     let of_token = |token: &Token, what: &str| {
         let text = format!(
@@ -191,6 +211,7 @@ fn of_command(command: Option<&Command>) -> Option<Event> {
         Some(Command::DeleteRole { name }) => (Category::Access, Kind::Removed, format!("the role {name} was deleted")),
         Some(Command::CreateToken { token }) => of_token(token, "created"),
         Some(Command::RevokeToken { id }) => (Category::Access, Kind::Removed, format!("the token {id} was revoked")),
+        Some(Command::Login(command)) => return of_login(command),
         Some(Command::Consul(command)) => {
             let ConsulCommand::ImportToken(token, _) = &**command else {
                 return None;

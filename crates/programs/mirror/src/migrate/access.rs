@@ -2,6 +2,7 @@
 
 mod entities;
 mod grants;
+mod logins;
 mod policy;
 mod templates;
 #[cfg(test)]
@@ -16,8 +17,11 @@ use quorate_model::{
 };
 use xxhash_rust::xxh3::xxh3_64;
 
-pub(crate) use self::entities::{AclPolicy, AclRole, AclToken};
 use self::{entities::Links, grants::Grants, policy::Rules};
+pub(crate) use self::{
+    entities::{AclPolicy, AclRole, AclToken},
+    logins::{Login, Names},
+};
 
 /// The part of a role's name that remains for the name of its policy.
 const LABEL_LEN_MAX: usize = 40;

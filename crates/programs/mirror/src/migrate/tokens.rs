@@ -10,34 +10,30 @@ use quorate_model::{
     RoleName, TokenId,
     limits::{ROLES_MAX, TOKENS_MAX},
 };
-use serde_json::Value;
 
 use super::{
     DIFFERENT, Migration, REPLACES, Subject, Verdict,
     access::{AclToken, Translation},
-    reader::text,
     record::{KEPT, Mark},
     sight::{Acls, UUID_LEN, is_uuid},
 };
 use crate::Error;
 
 const SKIPPED: &str = "they are skipped: change them in Consul, or give their programs tokens of Quorate";
-const IMPLIED: &str = "they gain rights in Quorate, so they are copied only with --allow-implied-rights";
+pub(super) const IMPLIED: &str = "they gain rights in Quorate, so they are copied only with --allow-implied-rights";
 const STALE: &str = "an earlier copy has imported them, and they keep rights that Consul no longer confirms: run \
                      `quorate token revoke ID`";
 const ANONYMOUS: &str = "for clients without a token, create a token with these roles, and put it into \
                          `consul_token_file` and `dns_token_file`";
 const DEFAULT_TOKEN: &str = "if agents have this token for clients without one, put it into `consul_token_file`";
 const DNS_TOKEN: &str = "if agents have this token, or else `acl.tokens.default`, put it into `dns_token_file`";
-const LOGINS: &str = "Quorate has no /v1/acl/login, so the programs that log in with them, such as the workloads of \
-                      Nomad and Kubernetes, need tokens of Quorate before they move";
 const OF_LOGINS: &str = "logins have created them, so they are not copied: no logout in Consul would end the copy";
 const MISSES_COPIES: &str = "in Consul, they will not find the instances that have moved: first give them \
                              `node_prefix \"quorate-\" { policy = \"read\" }`";
 
 /// The roles and tokens of the target, including those that this run has written or would write.
 #[derive(Default)]
-struct Stored {
+pub(super) struct Stored {
     roles: BTreeMap<RoleName, Role>,
     /// Whether each role that this run has handled can be used.
     handled: BTreeMap<RoleName, bool>,
@@ -53,11 +49,7 @@ impl Migration {
         let mut stored = self.stored_access().await?;
         self.note(Verdict::Step, Subject::Cluster, DEFAULT_TOKEN, "acl.tokens.default", "");
         self.note(Verdict::Step, Subject::Cluster, DNS_TOKEN, "acl.tokens.dns", "");
-        let note_method = |method: Value| {
-            let name = text(&method, "Name");
-            self.note(Verdict::Blocks, Subject::Logins, LOGINS, name, text(&method, "Type"));
-        };
-        self.each(Subject::Logins, "/v1/acl/auth-methods", note_method).await?;
+        Box::pin(self.logins(acls, &mut stored)).await?;
         for (index, token) in acls.tokens.iter().enumerate() {
             if acls.translator.misses_copies(token) {
                 self.note_token(Verdict::Step, MISSES_COPIES, token, "");
@@ -226,7 +218,7 @@ impl Migration {
     }
 
     /// Stores roles, and returns whether the target has exactly their rules.
-    async fn roles(&self, roles: &[Role], stored: &mut Stored) -> Result<bool, Error> {
+    pub(super) async fn roles(&self, roles: &[Role], stored: &mut Stored) -> Result<bool, Error> {
         for role in roles.iter().filter(|it| *it.name() != RoleName::admin()) {
             if !stored.handled.contains_key(role.name()) {
                 let (verdict, advice) = self.role(role, stored).await?;
@@ -278,7 +270,7 @@ impl Migration {
     }
 
     /// For a check, the flag is only a step.
-    fn accepts_implied_rights(&self) -> bool {
+    pub(super) fn accepts_implied_rights(&self) -> bool {
         self.options.allows_implied_rights || self.target.is_none()
     }
 

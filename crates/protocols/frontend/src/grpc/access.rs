@@ -26,6 +26,8 @@ impl access_server::Access for AccessService {
         let AccessStatus {
             is_enforced,
             token,
+            identity,
+            expires_at_ms,
             roles,
             rules,
             token_problem,
@@ -40,6 +42,9 @@ impl access_server::Access for AccessService {
             rules,
             key_rules,
             mirror_rules,
+            issuer: identity.as_ref().map_or_default(|it| it.issuer().to_string()),
+            subject: identity.as_ref().map_or_default(|it| it.subject().to_string()),
+            expires_at_ms,
             token_problem: token_problem.unwrap_or_default(),
             members: peer_ports.into_iter().map(peer_security).collect(),
         }))

@@ -6,8 +6,8 @@ use futures::{
 };
 use quorate_proto::{
     cluster::{
-        access_server, cluster_server, governance_server, mirrors_server, operator_server, queries_server,
-        quotas_server, xds_server,
+        access_server, cluster_server, governance_server, logins_server, mirrors_server, operator_server,
+        queries_server, quotas_server, sources_server, xds_server,
     },
     registry::{keys_server, leases_server, locks_server, registry_server, watches_server},
     status::Reason,
@@ -37,6 +37,8 @@ pub(super) const SERVICES: &[&str] = &[
     mirrors_server::SERVICE_NAME,
     queries_server::SERVICE_NAME,
     quotas_server::SERVICE_NAME,
+    logins_server::SERVICE_NAME,
+    sources_server::SERVICE_NAME,
 ];
 
 /// The health of a member: all its services have the same status.

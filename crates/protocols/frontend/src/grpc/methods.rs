@@ -138,6 +138,13 @@ const CLUSTER: &[Method] = methods! {
     Access.ImportToken          one    Unary  ACCESS_MANAGE  Changes;
     Access.EndSessions          one    Unary  ACCESS_MANAGE  Changes;
     Access.RevokeToken          one    Unary  ACCESS_MANAGE  Changes;
+    Logins.ListProviders        one    Unary  NOTHING        Reads;
+    Logins.ListIssuers          one    Unary  ACCESS_MANAGE  Reads;
+    Logins.SetIssuer            one    Unary  ACCESS_MANAGE  Changes;
+    Logins.DeleteIssuer         one    Unary  ACCESS_MANAGE  Changes;
+    Logins.SetBlocked           one    Unary  ACCESS_MANAGE  Changes;
+    Sources.ListSources         one    Unary  TOKEN          Reads;
+    Sources.SetSource           one    Unary  TOKEN          Changes;
     Xds.ListXdsClients          one    Unary  CLUSTER_READ   Reads;
     Queries.ListQueries         one    Unary  TOKEN          Reads;
     Queries.PutQuery            one    Unary  REGISTER_OR_OPERATE Changes;

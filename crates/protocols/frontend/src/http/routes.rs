@@ -165,7 +165,7 @@ const CLUSTER: [Route; 22] = [
     post("/v1/origins/{origin}/await", "cluster.v1.Mirrors/AwaitCopies"),
 ];
 
-const ACCESS: [Route; 11] = [
+const ACCESS: [Route; 18] = [
     get("/v1/access", "cluster.v1.Access/CheckAccess"),
     put("/v1/access", "cluster.v1.Access/SetEnforcement").required("enforced"),
     get("/v1/access/callers", "cluster.v1.Access/ListRefusedCallers"),
@@ -179,6 +179,13 @@ const ACCESS: [Route; 11] = [
     post("/v1/tokens/import", "cluster.v1.Access/ImportToken"),
     delete("/v1/tokens/{id}", "cluster.v1.Access/RevokeToken"),
     delete("/v1/tokens/{id}/sessions", "cluster.v1.Access/EndSessions"),
+    get("/v1/providers", "cluster.v1.Logins/ListProviders"),
+    get("/v1/issuers", "cluster.v1.Logins/ListIssuers"),
+    put("/v1/issuers/{name}", "cluster.v1.Logins/SetIssuer").nested("issuer"),
+    delete("/v1/issuers/{name}", "cluster.v1.Logins/DeleteIssuer"),
+    put("/v1/issuers/{name}/blocks", "cluster.v1.Logins/SetBlocked").required("blocked"),
+    get("/v1/sources", "cluster.v1.Sources/ListSources"),
+    put("/v1/sources", "cluster.v1.Sources/SetSource"),
 ];
 
 const QUERIES: [Route; 2] = [

@@ -16,6 +16,14 @@ const ROOT: &str = "/ui/";
 const POLICY: &str = "default-src 'none'; script-src 'self'; worker-src 'self'; style-src 'self'; img-src 'self'; \
                       connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
+/// The page for logins at OpenID Connect providers, which shows no data of the cluster.
+const PROVIDER_PAGE: &str = "provider.html";
+
+/// Also allows requests to providers.
+const PROVIDER_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
+                               connect-src https:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+
+const HTML: &str = "text/html; charset=utf-8";
 const CSS: &str = "text/css; charset=utf-8";
 const JAVASCRIPT: &str = "text/javascript; charset=utf-8";
 
@@ -27,7 +35,7 @@ macro_rules! files {
 }
 
 const FILES: &[(&str, &str, &str)] = &files! {
-    "index.html" "text/html; charset=utf-8";
+    "index.html" HTML;
     "icon.svg" "image/svg+xml";
     "actions/access.js" JAVASCRIPT;
     "actions/conflicts.js" JAVASCRIPT;
@@ -64,6 +72,8 @@ const FILES: &[(&str, &str, &str)] = &files! {
     "pages/services.js" JAVASCRIPT;
     "pages/timeline.js" JAVASCRIPT;
     "pages/usage.js" JAVASCRIPT;
+    "provider.html" HTML;
+    "provider.js" JAVASCRIPT;
     "style/components.css" CSS;
     "style/forms.css" CSS;
     "style/layout.css" CSS;
@@ -89,19 +99,20 @@ pub(super) fn endpoints() -> impl Iterator<Item = Endpoint> {
     let redirects = ["/", "/ui"].map(|path| Endpoint::new(&[Method::GET], path, operation, to_root));
     let files = FILES.iter().map(move |&(name, kind, content)| {
         let name = if name == "index.html" { "" } else { name };
-        let handler = move |_| async move { Ok(file(kind, content)) };
+        let policy = if name == PROVIDER_PAGE { PROVIDER_POLICY } else { POLICY };
+        let handler = move |_| async move { Ok(file(kind, policy, content)) };
         Endpoint::new(&[Method::GET], format!("{ROOT}{name}"), operation, handler)
     });
     redirects.into_iter().chain(files)
 }
 
-fn file(kind: &'static str, content: &'static str) -> Response {
+fn file(kind: &'static str, policy: &'static str, content: &'static str) -> Response {
     let header = |name: HeaderName, value| (name, HeaderValue::from_static(value));
     let headers = [
         header(CONTENT_TYPE, kind),
         // The files belong to the version of the member, and are short.
         header(CACHE_CONTROL, "no-cache"),
-        header(CONTENT_SECURITY_POLICY, POLICY),
+        header(CONTENT_SECURITY_POLICY, policy),
         header(X_CONTENT_TYPE_OPTIONS, "nosniff"),
         header(REFERRER_POLICY, "no-referrer"),
     ];

@@ -1,7 +1,8 @@
-// Asks for a token.
+// Offers the providers of the cluster, and asks for a token.
 
-import { problemOf, send, setToken, token, url } from "../api.js";
-import { callout, link } from "../view/components.js";
+import { LOGIN, problemOf, send, setToken, token, url } from "../api.js";
+import { read } from "../data/resources.js";
+import { button, callout, link } from "../view/components.js";
 import { field } from "../view/dialog.js";
 import { h, redraw } from "../view/dom.js";
 import { href, route } from "../view/route.js";
@@ -28,10 +29,21 @@ async function signIn(event) {
   }
 }
 
+/** @param {Provider} provider */
+function providerButton(provider) {
+  return button(`Sign in with ${provider.name}`, () => {
+    const back = route().page === "login" ? new URL(href("overview"), location.href).href : location.href;
+    sessionStorage.setItem(LOGIN, JSON.stringify({ provider, back }));
+    location.assign("provider.html");
+  });
+}
+
 /** @param {Access | null} access */
 export function loginPage(access) {
   const refusal =
     problem || (token() && access?.tokenProblem && `The token of this tab was refused: ${access.tokenProblem}.`);
+  /** @type {Resource<{ providers: Provider[] }>} */
+  const { data } = read("providers", {}, [], "rare");
   const isOpen = access?.enforced === false && route().page === "login";
   return h(
     "main",
@@ -47,6 +59,7 @@ export function loginPage(access) {
         isOpen ? "This cluster does not require a token." : "This cluster requires a token.",
         " The token stays in this tab until you close it.",
       ),
+      h("div", { class: "providers" }, data?.providers.map(providerButton)),
       field("Token", { name: "token", type: "password", required: true, autofocus: true, placeholder: "qrt_…" }),
       h("div", { role: "alert" }, refusal && callout("bad", refusal)),
       h("button", { type: "submit", class: "primary" }, "Sign in"),

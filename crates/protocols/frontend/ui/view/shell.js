@@ -3,7 +3,7 @@
 import { namespace, queryOf, setToken, token } from "../api.js";
 import { memberName, useStatus } from "../data/cluster.js";
 import { useNamespaces } from "../data/services.js";
-import { badge, button, callout, card, empty, heading, link } from "./components.js";
+import { badge, button, callout, card, empty, heading, link, userText } from "./components.js";
 import { ask, field } from "./dialog.js";
 import { h, typed } from "./dom.js";
 import { go, href, param, route, setParams } from "./route.js";
@@ -48,7 +48,7 @@ export function shell(access, content) {
       brand(),
       search(),
       namespaces(access),
-      identity(),
+      identity(access),
     ),
     h("div", { class: "side" }, h("nav", { "aria-label": "Pages" }, links, connection())),
     h(
@@ -118,11 +118,13 @@ function namespaces(access) {
   );
 }
 
-function identity() {
+/** @param {Access | null} access */
+function identity(access) {
   const signOut = () => {
     setToken("");
     location.reload();
   };
+  if (access?.subject) return [h("span", { class: "faint" }, userText(access.subject)), button("Sign out", signOut)];
   return token() ? button("Sign out", signOut) : h("a", { class: "button", href: href("login") }, "Sign in");
 }
 

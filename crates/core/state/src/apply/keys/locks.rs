@@ -35,9 +35,13 @@ pub(crate) enum LeaseEnd {
 pub(in crate::apply) fn grant(
     state: &mut State,
     (requested, lock_delay): (&LeaseGrant, LockDelay),
-    sender: Option<Sender>,
+    sender: Option<&Sender>,
 ) -> Applied {
-    let existing = state.lease_for_grant(requested.owner.as_ref(), requested.incarnation, state.sender_token());
+    let existing = state.lease_for_grant(
+        requested.owner.as_ref(),
+        requested.incarnation,
+        state.sender_with_token(),
+    );
     let (lease, effect) = if let Some(record) = existing {
         if state.strict_lease(record.lease().id).is_none() || record.session().is_some() {
             let reason =
@@ -169,7 +173,7 @@ impl Plan {
     }
 
     /// Rejects the plan if it ends a lease with a key that the sender may not write.
-    pub(super) fn check_ended_leases(&self, state: &State, sender: Option<Sender>) -> Result<(), Rejection> {
+    pub(super) fn check_ended_leases(&self, state: &State, sender: Option<&Sender>) -> Result<(), Rejection> {
         let Some(sender) = sender.filter(|_| !self.ended.is_empty() && protects_leases(state)) else {
             return Ok(());
         };
@@ -248,7 +252,7 @@ fn check_grantor(state: &State, key: &Key, lease: LeaseId) -> Result<(), Rejecti
     };
     let token = state.lease(lease).and_then(LeaseRecord::token);
     let token = token.filter(|id| state.access().token(*id).is_some());
-    let roles = token.map(|id| state.access().roles_of(Sender::Token(id)));
+    let roles = token.map(|id| state.access().roles_of(&Sender::Token(id)));
     let is_allowed = strict.grantor_may_write(key, roles.as_deref());
     is_allowed.then_some(()).ok_or(Rejection::BeyondGrantor { lease })
 }

@@ -16,7 +16,7 @@ use quorate_model::{
 use super::{locks::held, plan::Plan};
 use crate::rejection::EXAMINED_KEYS_MAX;
 use crate::{
-    KeyRejection, KeyWrite, Limit, Rejection, RollbackPreview, Sender, State,
+    KeyRejection, KeyWrite, Limit, Rejection, RollbackPreview, State,
     keys::{Group, Undo},
 };
 
@@ -279,10 +279,10 @@ impl Planner<'_> {
 
     /// The rules that the sender may not change. They count half, which is the reserve of [`crate::token_shares`].
     fn foreign_depth_rules(&self) -> Vec<&KeyScope> {
-        let Some(token) = self.state.sender_token() else {
+        let Some(sender) = self.state.sender_with_token() else {
             return Vec::new();
         };
-        let roles = self.state.access().roles_of(Sender::Token(token));
+        let roles = self.state.access().roles_of(sender);
         let is_foreign = |scope: &KeyScope| {
             let permission = KeyPermission::Scope(KeyAction::Write, scope.clone()).into();
             !roles.iter().any(|role| role.allows(&permission))

@@ -11,14 +11,14 @@ use crate::{
 };
 
 /// Idempotent: the same nonce gets its existing session. A dependency that does not hold is a failed condition.
-pub(super) fn create(state: &mut State, grant: &SessionGrant, sender: Option<Sender>) -> Applied {
+pub(super) fn create(state: &mut State, grant: &SessionGrant, sender: Option<&Sender>) -> Applied {
     let granted = |lease: &Lease, effect| Outcome::LeaseGranted {
         id: lease.id,
         ttl: lease.ttl,
         remove_after: lease.remove_after,
         effect,
     };
-    if let Some(record) = state.lease_for_grant(Some(&SESSION_OWNER), grant.nonce, state.sender_token()) {
+    if let Some(record) = state.lease_for_grant(Some(&SESSION_OWNER), grant.nonce, state.sender_with_token()) {
         if record.session() != Some(&grant.session) {
             let reason = "the id of the session belongs to another lease: retry".to_owned();
             return Err(Rejection::Invalid { reason });

@@ -329,6 +329,7 @@ impl VersionV1 {
         let author = self.author.map(|author| match author {
             SenderV1::Token(id) => id.try_into().map(Author::Token),
             SenderV1::Administrator => Ok(Author::Administrator),
+            SenderV1::Jwt(_) => Err(InvalidValue::new("author of a key", "it is a whole identity")),
         });
         let revision = Revision::new(self.revision);
         let stamp = Stamp::new(revision, self.at_ms, author.transpose()?, self.comment.try_into()?);

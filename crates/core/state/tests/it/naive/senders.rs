@@ -38,14 +38,11 @@ fn uses(naive: &Naive, command: &Command, record: &NaiveLease) -> bool {
 }
 
 impl Naive {
-    pub(crate) fn apply_from(&mut self, revision: u64, stamp_ms: u64, command: &Command, sender: Sender) -> Applied {
+    pub(crate) fn apply_from(&mut self, revision: u64, stamp_ms: u64, command: &Command, sender: &Sender) -> Applied {
         if self.level < 3 {
             return self.apply(revision, stamp_ms, command);
         }
-        self.sender_token = match sender {
-            Sender::Token(id) => (self.level >= 4).then_some(id),
-            Sender::Administrator => None,
-        };
+        self.sender_token = sender.token().filter(|_| self.level >= 4);
         let patterns = self.register_patterns(sender);
         let is_refused = |record: &NaiveLease| uses(self, command, record) && !self.may_use(&patterns, record);
         if self.enforced && self.leases.iter().any(is_refused) {
@@ -66,7 +63,7 @@ impl Naive {
     /// The lease of the same token, or else the first one that the sender may get.
     pub(super) fn lease_for_grant(&self, owner: Option<&Owner>, incarnation: Incarnation) -> Option<&NaiveLease> {
         let patterns = self.sender_token.filter(|_| self.enforced);
-        let patterns = patterns.map(|id| self.register_patterns(Sender::Token(id)));
+        let patterns = patterns.map(|id| self.register_patterns(&Sender::Token(id)));
         let mut same = self.leases.iter().filter(|it| {
             (it.lease.kind, it.lease.owner.as_ref(), it.lease.incarnation) == (LeaseKind::Granted, owner, incarnation)
         });
@@ -82,13 +79,14 @@ impl Naive {
             .collect()
     }
 
-    fn register_patterns(&self, sender: Sender) -> Vec<ServicePattern> {
+    fn register_patterns(&self, sender: &Sender) -> Vec<ServicePattern> {
         let has_role = |name: &str| match sender {
             Sender::Administrator => name == "admin",
+            Sender::Jwt(_) => unreachable!("no step has one"),
             Sender::Token(id) => self
                 .tokens
                 .iter()
-                .any(|token| token.id == id && token.roles().iter().any(|role| role.as_str() == name)),
+                .any(|token| token.id == *id && token.roles().iter().any(|role| role.as_str() == name)),
         };
         let roles = self.roles.iter().filter(|role| has_role(role.name().as_str()));
         let texts = roles.flat_map(|role| role.rules().iter().map(ToString::to_string));

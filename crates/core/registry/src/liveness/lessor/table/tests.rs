@@ -645,7 +645,7 @@ fn lease_in_the_middle_of_the_mass_lapse_of_another_token_does_not_wait() {
             leadership: leadership(1),
         };
         let (grant, sender) = (node.next_grant(), Sender::Token(TokenId::from_random(token)));
-        node.state.apply_from(at, &grant, Some(sender));
+        node.state.apply_from(at, &grant, Some(&sender));
         let id = LeaseId::new(node.state.revision().get());
         node.table.sync_lease(id, node.state.lease(id), node.now);
         id
