@@ -102,6 +102,11 @@ const LAYERS: &[Layer] = &[
         may_use: &["model", "state"],
     },
     Layer {
+        name: "oidc",
+        level: 2,
+        may_use: &["model", "tls"],
+    },
+    Layer {
         name: "prober",
         level: 2,
         may_use: &["model", "net"],
@@ -194,6 +199,7 @@ const LAYERS: &[Layer] = &[
             "timeline",
             "tls",
             "trace",
+            "oidc",
             "consensus",
             "peers",
             "registry",
@@ -214,7 +220,7 @@ const LAYERS: &[Layer] = &[
         name: "cli",
         level: 8,
         may_use: &[
-            "model", "files", "tls", "client", "agent", "mirror", "server", "bench", "xds",
+            "model", "files", "tls", "oidc", "client", "agent", "mirror", "server", "bench", "xds",
         ],
     },
 ];

@@ -81,7 +81,13 @@ type CheckAccessResponse struct {
 	// The rules for keys that apply to the caller.
 	KeyRules []string `protobuf:"bytes,8,rep,name=key_rules,json=keyRules,proto3" json:"key_rules,omitempty"`
 	// The rules for mirrors that apply to the caller.
-	MirrorRules   []string `protobuf:"bytes,9,rep,name=mirror_rules,json=mirrorRules,proto3" json:"mirror_rules,omitempty"`
+	MirrorRules []string `protobuf:"bytes,9,rep,name=mirror_rules,json=mirrorRules,proto3" json:"mirror_rules,omitempty"`
+	// For a verified JWT, the name of its issuer. `token_id` then stands for its identity.
+	Issuer string `protobuf:"bytes,10,opt,name=issuer,proto3" json:"issuer,omitempty"`
+	// For a verified JWT, its subject.
+	Subject string `protobuf:"bytes,11,opt,name=subject,proto3" json:"subject,omitempty"`
+	// When the token expires, in wall-clock milliseconds since the Unix epoch; absent if never, or if that is unknown.
+	ExpiresAtMs   *uint64 `protobuf:"varint,12,opt,name=expires_at_ms,json=expiresAtMs,proto3,oneof" json:"expires_at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -177,6 +183,27 @@ func (x *CheckAccessResponse) GetMirrorRules() []string {
 		return x.MirrorRules
 	}
 	return nil
+}
+
+func (x *CheckAccessResponse) GetIssuer() string {
+	if x != nil {
+		return x.Issuer
+	}
+	return ""
+}
+
+func (x *CheckAccessResponse) GetSubject() string {
+	if x != nil {
+		return x.Subject
+	}
+	return ""
+}
+
+func (x *CheckAccessResponse) GetExpiresAtMs() uint64 {
+	if x != nil && x.ExpiresAtMs != nil {
+		return *x.ExpiresAtMs
+	}
+	return 0
 }
 
 // The protection of a member's peer port.
@@ -1840,7 +1867,7 @@ var File_quorate_cluster_v1_access_proto protoreflect.FileDescriptor
 const file_quorate_cluster_v1_access_proto_rawDesc = "" +
 	"\n" +
 	"\x1fquorate/cluster/v1/access.proto\x12\x12quorate.cluster.v1\x1a\"quorate/registry/v1/registry.proto\"\x14\n" +
-	"\x12CheckAccessRequest\"\xd6\x02\n" +
+	"\x12CheckAccessRequest\"\xc3\x03\n" +
 	"\x13CheckAccessResponse\x12;\n" +
 	"\x06header\x18\x01 \x01(\v2#.quorate.registry.v1.ResponseHeaderR\x06header\x12\x1a\n" +
 	"\benforced\x18\x02 \x01(\bR\benforced\x12\x19\n" +
@@ -1850,7 +1877,12 @@ const file_quorate_cluster_v1_access_proto_rawDesc = "" +
 	"\rtoken_problem\x18\x06 \x01(\tR\ftokenProblem\x12:\n" +
 	"\amembers\x18\a \x03(\v2 .quorate.cluster.v1.PeerSecurityR\amembers\x12\x1b\n" +
 	"\tkey_rules\x18\b \x03(\tR\bkeyRules\x12!\n" +
-	"\fmirror_rules\x18\t \x03(\tR\vmirrorRules\"]\n" +
+	"\fmirror_rules\x18\t \x03(\tR\vmirrorRules\x12\x16\n" +
+	"\x06issuer\x18\n" +
+	" \x01(\tR\x06issuer\x12\x18\n" +
+	"\asubject\x18\v \x01(\tR\asubject\x12'\n" +
+	"\rexpires_at_ms\x18\f \x01(\x04H\x00R\vexpiresAtMs\x88\x01\x01B\x10\n" +
+	"\x0e_expires_at_ms\"]\n" +
 	"\fPeerSecurity\x12\x1b\n" +
 	"\tmember_id\x18\x01 \x01(\x04R\bmemberId\x12\x16\n" +
 	"\x06secure\x18\x02 \x01(\bR\x06secure\x12\x18\n" +
@@ -2078,6 +2110,7 @@ func file_quorate_cluster_v1_access_proto_init() {
 	if File_quorate_cluster_v1_access_proto != nil {
 		return
 	}
+	file_quorate_cluster_v1_access_proto_msgTypes[1].OneofWrappers = []any{}
 	file_quorate_cluster_v1_access_proto_msgTypes[18].OneofWrappers = []any{}
 	file_quorate_cluster_v1_access_proto_msgTypes[21].OneofWrappers = []any{}
 	type x struct{}

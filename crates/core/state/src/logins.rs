@@ -8,7 +8,7 @@ use quorate_model::{Issuer, IssuerName, JwtIdentity, KeyOrigin, Revision, Subjec
 /// The issuers by their names. A change copies the map while a reference exists, so equal addresses mean equal issuers.
 pub type Issuers = Arc<BTreeMap<IssuerName, Arc<StoredIssuer>>>;
 
-/// Everything that decides which JWTs are accepted. See docs/adr/0063-logins.md.
+/// Everything that decides which JWTs are accepted. See docs/adr/0062-logins.md.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Logins {
     issuers: Issuers,

@@ -1,4 +1,4 @@
-//! JWTs as tokens. A member verifies each of them once, by the issuers in its state. See docs/adr/0063-logins.md.
+//! JWTs as tokens. A member verifies each of them once, by the issuers in its state. See docs/adr/0062-logins.md.
 
 mod claims;
 mod keys;

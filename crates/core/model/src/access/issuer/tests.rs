@@ -91,7 +91,7 @@ fn incomplete_or_unsafe_definitions_are_rejected() {
         |it| it.keys_url = "http://login.example.com/keys".to_owned(),
         |it| (it.kubernetes, it.keys) = (true, vec![String::new()]),
     ];
-    for change in changes {
+    for edit in edits {
         let mut changed = parts(binding(&["a"], &[]));
         edit(&mut changed);
         assert!(Issuer::try_from(changed.clone()).is_err(), "{changed:?}");
