@@ -114,6 +114,7 @@ async fn parse(command: &Command) -> Finished {
     // `--help` at the end, the program parses all arguments before it, and executes nothing.
     let has_effect = [
         "agent",
+        "apply",
         "can-stop",
         "--exec",
         "dev",

@@ -332,7 +332,7 @@ pub(crate) enum ClientVerb {
     Role(RoleArgs),
     /// Check, enforce or open access to the cluster.
     Access(AccessArgs),
-    /// Log in with the OpenID Connect provider of your company.
+    /// Log in with the identity provider of your company.
     ///
     /// Later commands with the same endpoints use the login, unless they have a token, credentials or the secret.
     Login(LoginArgs),
@@ -346,7 +346,7 @@ pub(crate) enum ClientVerb {
     ///
     /// `quorate apply` creates issuers.
     Issuer(IssuerArgs),
-    /// Set roles, issuers, quotas and the settings of services from files.
+    /// Set roles, issuers, quotas and service settings from files.
     ///
     /// It checks all files, and shows its plan before the first change.
     Apply(ApplyArgs),

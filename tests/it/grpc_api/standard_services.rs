@@ -19,6 +19,8 @@ const ACCESS: &str = "quorate.cluster.v1.Access";
 const GOVERNANCE: &str = "quorate.cluster.v1.Governance";
 const QUERIES: &str = "quorate.cluster.v1.Queries";
 const QUOTAS: &str = "quorate.cluster.v1.Quotas";
+const LOGINS: &str = "quorate.cluster.v1.Logins";
+const SOURCES: &str = "quorate.cluster.v1.Sources";
 const XDS: &str = "quorate.cluster.v1.Xds";
 const MIRRORS: &str = "quorate.cluster.v1.Mirrors";
 
@@ -86,10 +88,12 @@ async fn reflection_lists_the_services_in_both_versions() {
                 ACCESS,
                 CLUSTER,
                 GOVERNANCE,
+                LOGINS,
                 MIRRORS,
                 OPERATOR,
                 QUERIES,
                 QUOTAS,
+                SOURCES,
                 XDS,
                 KEYS,
                 LEASES,
@@ -109,7 +113,7 @@ async fn member_is_serving_only_while_it_is_ready() {
     let cluster = Cluster::start(3).await;
     for service in [
         "", REGISTRY, LEASES, WATCHES, KEYS, LOCKS, CLUSTER, OPERATOR, ACCESS, GOVERNANCE, MIRRORS, QUERIES, QUOTAS,
-        XDS,
+        LOGINS, SOURCES, XDS,
     ] {
         assert_eq!(
             health(cluster.member(1), service).await,

@@ -18,11 +18,12 @@ pub struct JwtKey {
 impl JwtKey {
     /// A new key with this id.
     pub fn new(id: &str) -> Self {
-        let generated = rcgen::KeyPair::generate().expect("the system has random numbers");
+        let generated =
+            rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("the system has random numbers");
         let pair = EcdsaKeyPair::from_pkcs8(&ES256, generated.serialized_der(), &SystemRandom::new());
         Self {
             id: id.to_owned(),
-            pair: pair.expect("the default is P-256"),
+            pair: pair.expect("the key is one of P-256"),
             pem: generated.public_key_pem(),
         }
     }

@@ -189,7 +189,7 @@ bytes = "32MiB"
 
 [services."shop/payments"]
 min_available = 2
-default_ttl = "1500ms"
+default_ttl = "2500ms"
 guard_share = "40%"
 "#;
 

@@ -193,5 +193,7 @@ fn commands_need_level_5_and_have_fixed_bytes() {
     ));
     let bytes = authorize_from(&old.state, &set_issuer(&[]), Some(sender(7, "read a/b")));
     let payload = &bytes[quorate_model::envelope::HEADER_LEN..];
-    assert_eq!(payload.escape_ascii().to_string(), r"GOLDEN");
+    let sender = b"\0\x02\x01a\x03Pod\x07\0\x01\x08read a/b";
+    let command = b"9\0\x01a\thttps://a\x01q\0\0\0\0\0\0\0\0\x01\x01\x01g\x01x\0\x01\x06reader\0";
+    assert_eq!(payload, [&sender[..], &command[..]].concat());
 }

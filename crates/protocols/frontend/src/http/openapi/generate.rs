@@ -59,6 +59,8 @@ fn contract() -> DescriptorPool {
         "cluster/v1/governance",
         "cluster/v1/queries",
         "cluster/v1/quotas",
+        "cluster/v1/logins",
+        "cluster/v1/sources",
         "cluster/v1/xds",
         "cluster/v1/mirrors",
     ];
