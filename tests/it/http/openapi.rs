@@ -78,6 +78,7 @@ async fn description_has_all_parameters_that_routes_accept() {
             let mut target = parts.collect::<Vec<_>>().join("/") + "?unknown=1";
             match (method.as_str(), path.as_str()) {
                 ("put", "/v1/access") => target += "&enforced=false",
+                ("put", "/v1/issuers/{name}/blocks") => target += "&blocked=true",
                 ("put", "/v1/roles/{name}") => target += "&rules.permission=read",
                 ("put", _) if path.ends_with("/keys/{key}") => target += "&value=",
                 ("delete", _) if path.ends_with("/keys") => target += "&prefix=a/",

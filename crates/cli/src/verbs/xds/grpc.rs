@@ -41,6 +41,7 @@ pub(super) fn run(global: &GlobalArgs, args: &GrpcArgs) -> Result<(), Failure> {
     let server = |target| json!({"server_uri": target, "channel_creds": [credentials], "server_features": ["xds_v3"]});
     let mut servers: Vec<Value> = targets(&connection, args.language).into_iter().map(server).collect();
     if let Some(file) = &connection.jwt_file {
+        output::print_message("gRPC sends the JWT only with GRPC_EXPERIMENTAL_XDS_BOOTSTRAP_CALL_CREDS=true");
         for server in &mut servers {
             server["call_creds"] = json!([{"type": "jwt_token_file", "config": {"jwt_token_file": file}}]);
         }
