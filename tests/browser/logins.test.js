@@ -1,7 +1,6 @@
 // Logins at a real OpenID Connect provider, in the web interface and on the command line.
 
 import assert from "node:assert/strict";
-import { once } from "node:events";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { setTimeout as pause } from "node:timers/promises";
 import { eventually } from "./support/cluster.js";
@@ -29,7 +28,7 @@ async function prepare(start, options) {
 }
 
 async function succeeds(command) {
-  const [code] = await once(command, "close");
+  const [code] = await command.closed;
   assert.equal(code, 0, command.output);
   return command.output;
 }

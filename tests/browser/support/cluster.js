@@ -81,10 +81,11 @@ export class Cluster {
     this.#stops.push(stop);
   }
 
-  /** Starts a command of a user without a token. Its `output` collects both streams. */
+  /** Starts a command of a user without a token. Its `output` collects both streams, until it is `closed`. */
   command(args, variables = {}) {
     const env = { PATH: process.env.PATH, HOME: this.directory(), QUORATE_ENDPOINTS: this.url(), ...variables };
     const child = Object.assign(this.#run(BINARY, args, { env, cwd: this.directory() }), { output: "" });
+    child.closed = once(child, "close");
     for (const stream of [child.stdout, child.stderr]) {
       stream.on("data", (text) => {
         child.output += text;
