@@ -76,7 +76,7 @@ export async function person_logs_in_on_the_command_line_and_stays_logged_in({ s
   const tab = await open(await urlIn(login));
   tab.expected = /status of 404|ERR_CONNECTION/;
   await logInAtProvider(tab, "alice");
-  assert.match(await succeeds(login), /alice@example.com \(company\)\nroles: +limited/);
+  assert.match(await succeeds(login), /alice@example.com \(company\).*roles: +limited/s);
   await pause(5_000);
   await succeeds(cluster.command(["drain", "web", "--id=a"]));
   await assertDrainedBy(cluster, "alice@example.com (company)");

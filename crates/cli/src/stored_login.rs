@@ -21,7 +21,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use crate::{args::GlobalArgs, contexts, failure::Failure, output, runtime::run_on_this_thread};
 
 /// A JWT is replaced this long before it expires.
-const REFRESH_BEFORE: Duration = Duration::from_secs(30);
+const REFRESH_BEFORE: Duration = Duration::from_mins(1);
 
 /// The interval at which a running command checks that.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);

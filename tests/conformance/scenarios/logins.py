@@ -3,6 +3,7 @@
 import base64
 import json
 import subprocess
+import sys
 import time
 
 from world import BINARY, MEMBERS, all_return, each, eventually, scenario
@@ -61,8 +62,8 @@ def jwts_expire_and_are_replaced_without_a_lapse(world):
     # Ends the streams that have the first JWT.
     for verb in ("block", "unblock"):
         world.admin("issuer", verb, "test", "app")
-    instance = ["--address", "127.0.0.1", "--port", "7301", "--ttl", "4s"]
-    world.spawn("run", [BINARY, "run", "--service", "wrapped", *instance, "--", "sleep", "120"], variables)
+    instance = ["--service", "wrapped", "--address", "127.0.0.1", "--port", "8099", "--ttl", "4s"]
+    world.spawn("run", [BINARY, "run", *instance, "--", sys.executable, "-m", "http.server", "8099"], variables)
     (world.directory / "services").mkdir()
     service = {"service": {"name": "local", "address": "127.0.0.1", "port": 7301}}
     (world.directory / "services/local.json").write_text(json.dumps(service))

@@ -80,9 +80,12 @@ pub(crate) struct ApplyArgs {
     /// Remove the objects that the source of these files has created, and that they no longer have.
     #[arg(long)]
     pub(crate) prune: bool,
-    /// Treat all objects in the files as created by their source, also those that exist already.
+    /// Take over the objects in the files that exist without a source.
     #[arg(long)]
     pub(crate) adopt: bool,
+    /// Take over those that this other source has created.
+    #[arg(long, value_name = "SOURCE")]
+    pub(crate) adopt_from: Option<SourceName>,
 }
 
 /// See [`ClientVerb::Export`](super::ClientVerb::Export).
@@ -91,7 +94,7 @@ pub(crate) struct ExportArgs {
     /// A new or empty directory.
     #[arg(value_name = "DIR")]
     pub(crate) directory: PathBuf,
-    /// The name of the source in the files. By default, that of the directory.
+    /// The name of the source in the files. By default, a new one.
     #[arg(long, value_name = "NAME")]
     pub(crate) source: Option<SourceName>,
 }

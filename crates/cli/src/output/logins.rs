@@ -91,6 +91,9 @@ impl View for CallerView {
             ("", id) => format!("caller:  token {id}"),
             (subject, _) => format!("caller:  {subject} ({})", self.issuer),
         }];
+        if !self.subject.is_empty() && !self.token_id.is_empty() {
+            lines.push(format!("id:      {}", self.token_id));
+        }
         if !self.roles.is_empty() {
             lines.push(format!("roles:   {}", comma_separated(self.roles.iter().cloned())));
         }
@@ -135,7 +138,7 @@ impl View for PlanView {
             lines.push(format!("{} {}{separator}{}", step.action, step.object, step.note));
             lines.extend(step.lines.iter().map(|line| format!("  {line}")));
         }
-        if self.steps.is_empty() {
+        if self.steps.iter().all(|step| step.action == "keep") {
             lines.push("no changes".to_owned());
         }
         lines.join("\n")

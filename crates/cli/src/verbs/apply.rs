@@ -81,11 +81,16 @@ async fn report_missing_keys(context: &Context, changed: BTreeSet<&ObjectName>) 
 
 pub(super) async fn export(context: &Context, args: &ExportArgs) -> Result<(), Failure> {
     let directory = &args.directory;
-    let of_directory = || directory.file_name()?.to_str()?.parse().ok();
-    let source = args.source.clone().or_else(of_directory);
-    let source = source.ok_or_else(|| Failure::Usage("name the source of the files with --source".to_owned()))?;
+    // Two directories with the same source would prune each other's objects.
+    let new_name = || {
+        format!("export-{}", crate::tls::now().as_millis())
+            .parse()
+            .expect("the name is valid")
+    };
+    let source = args.source.clone().unwrap_or_else(new_name);
     let cluster = Cluster::read(context, None).await?;
-    files::write(directory, &source, &cluster.definitions).map_err(|error| Failure::unwritable(directory, &error))?;
+    files::write(directory, &source, &cluster.definitions, &cluster.sources)
+        .map_err(|error| Failure::unwritable(directory, &error))?;
     let count = count_text(cluster.definitions.len() as u64, "object");
     output::print_message(format_args!("wrote {count}: all that this token may change"));
     Ok(())

@@ -132,6 +132,7 @@ fn concerns_request(error: &Error) -> bool {
         | Error::MembershipRefused { .. }
         | Error::MembershipBusy { .. }
         | Error::UnconfirmedToken
+        | Error::OutdatedJwt
         | Error::AccessIsOpen { .. }
         | Error::NoToken
         | Error::Unauthenticated { .. }

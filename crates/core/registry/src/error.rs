@@ -80,6 +80,9 @@ pub enum Error {
         "this member does not know the token, and no quorum confirms its state: use another member, or check the token"
     )]
     UnconfirmedToken,
+    /// The JWT was valid when the request or stream began. Its client usually has the next one already.
+    #[error("the JWT of this request or stream is no longer valid: repeat the request with the current one")]
+    OutdatedJwt,
     /// Access is open, which the [policy](crate::AccessPolicy) of this member does not allow.
     #[error("this member serves no clients, because {obstacle}")]
     AccessIsOpen {

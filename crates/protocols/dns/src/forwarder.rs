@@ -59,6 +59,13 @@ impl Forwarder {
 
     /// The response of a voter; none if this member has to answer from its own state.
     pub(crate) async fn ask(&self, call: &Call, request: &Request<'_>, client: SocketAddr) -> Option<Vec<u8>> {
+        // Other members know only the tokens of the state.
+        if matches!(
+            call.registry().identity_for_peers(),
+            Some(quorate_registry::Sender::Jwt(_))
+        ) {
+            return None;
+        }
         let _wait = remote_waits::begin();
         while !call.registry().is_ready() {
             let response = self.ask_once(call.registry(), request, client).await;

@@ -153,7 +153,9 @@ fn reason(error: &registry::Error) -> Reason {
         Error::ForeignOrigin { .. } => Reason::ForeignOrigin,
         Error::AccessChangeRefused { .. } => Reason::AccessChangeRefused,
         // Another member may still have space.
-        Error::AuditUnavailable | Error::UnconfirmedToken | Error::AccessIsOpen { .. } => Reason::NotReady,
+        Error::AuditUnavailable | Error::UnconfirmedToken | Error::OutdatedJwt | Error::AccessIsOpen { .. } => {
+            Reason::NotReady
+        }
         Error::SubscriptionInUse { .. } | Error::OutsideTimeline { .. } => Reason::InvalidArgument,
         Error::TooManySubscriptions { .. } | Error::NotUndoable => Reason::LimitExceeded,
         Error::Internal { .. } => Reason::Internal,

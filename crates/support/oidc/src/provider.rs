@@ -79,6 +79,13 @@ fn random_text() -> String {
     BASE64_URL_SAFE_NO_PAD.encode(rand::random::<[u8; 32]>())
 }
 
+/// The verifier and the challenge of PKCE.
+fn proof_key() -> (String, String) {
+    let verifier = random_text();
+    let challenge = BASE64_URL_SAFE_NO_PAD.encode(digest(&SHA256, verifier.as_bytes()));
+    (verifier, challenge)
+}
+
 /// Also a browser must not be sent anywhere without HTTPS.
 fn endpoint<'a>(url: Option<&'a Url>, purpose: &str) -> Result<&'a Url, String> {
     let url = url.filter(|url| url.scheme() == "https");
@@ -114,9 +121,8 @@ impl Provider {
     /// Logs in with a browser on this machine, in which `open` shows a URL.
     pub async fn log_in_with_browser(&self, open: impl FnOnce(&str)) -> Result<Tokens, String> {
         let redirects = Redirects::listen().await?;
-        let verifier = random_text();
+        let (verifier, challenge) = proof_key();
         let state = random_text();
-        let challenge = BASE64_URL_SAFE_NO_PAD.encode(digest(&SHA256, verifier.as_bytes()));
         let mut url = endpoint(self.discovery.authorization_endpoint.as_ref(), "logins")?.clone();
         url.query_pairs_mut().extend_pairs([
             ("response_type", "code"),
@@ -127,8 +133,9 @@ impl Provider {
             ("code_challenge", &challenge),
             ("code_challenge_method", "S256"),
         ]);
-        // By the standard, a provider ignores this scope otherwise.
-        if self.scope().contains(OFFLINE) {
+        // By the standard, a provider ignores this scope otherwise. Entra ID would ask for an administrator each time.
+        let is_entra = url.host_str().is_some_and(|host| host.contains("microsoftonline."));
+        if self.scope().contains(OFFLINE) && !is_entra {
             url.query_pairs_mut().append_pair("prompt", "consent");
         }
         open(url.as_str());
@@ -154,12 +161,21 @@ impl Provider {
     /// Logs in with a browser on any device. `show` receives the URL for it, and the code to enter there.
     pub async fn log_in_with_device(&self, show: impl FnOnce(&str, &str)) -> Result<Tokens, String> {
         let url = endpoint(self.discovery.device_authorization_endpoint.as_ref(), "the device flow")?;
-        let code: DeviceCode = self.post(url, &[("scope", &self.scope())]).await??;
+        // Keycloak requires it here too, if the client has PKCE.
+        let (verifier, challenge) = proof_key();
+        let scope = self.scope();
+        let form = [
+            ("scope", &*scope),
+            ("code_challenge", &challenge),
+            ("code_challenge_method", "S256"),
+        ];
+        let code: DeviceCode = self.post(url, &form).await??;
         let page = code.verification_uri_complete.as_ref();
         show(page.unwrap_or(&code.verification_uri).as_str(), &code.user_code);
         let form = [
             ("grant_type", "urn:ietf:params:oauth:grant-type:device_code"),
             ("device_code", &code.secret),
+            ("code_verifier", &verifier),
         ];
         let mut interval_s = code.interval.unwrap_or(5).max(1);
         within_login_time(async {

@@ -54,9 +54,13 @@ impl Site {
     }
 
     async fn trust_pods(&self) {
-        let bindings = r#"[{ rules = ["register default/${sub}"] }]"#;
-        let key = self.key.jwk();
-        let issuer = format!("[issuers.pods]\naudience = 'quorate'\nkeys = ['{key}']\nbindings = {bindings}");
+        self.trust(&[&self.key]).await;
+    }
+
+    async fn trust(&self, keys: &[&JwtKey]) {
+        let bindings = r#"[{ rules = ["register default/${sub}", "key-read default/*"] }]"#;
+        let keys: Value = keys.iter().map(|key| key.jwk().to_string()).collect();
+        let issuer = format!("[issuers.pods]\naudience = 'quorate'\nkeys = {keys}\nbindings = {bindings}");
         self.write("access/pods.toml", &format!("source = 'platform'\n{issuer}"));
         self.ok("admin", "apply @access").await;
     }
@@ -97,6 +101,31 @@ async fn jwt_registers_only_its_own_service_until_its_subject_is_blocked() {
 }
 
 #[tokio::test]
+async fn watch_of_keys_outlasts_its_jwt_if_the_file_has_the_next_one() {
+    let site = Site::start().await;
+    site.trust_pods().await;
+    site.issue("pay", 3_600);
+    let mut watch = Process::start(site.cluster.files(), "watch", site.arguments("pay", "key watch a"));
+    let shows = async |value: &str| {
+        site.ok("admin", &format!("key put a {value}")).await;
+        let is_shown = async || ensure(watch.output().contains(value), watch.log());
+        eventually(READY_WITHIN, "the watch shows the value", is_shown).await;
+    };
+    shows("first").await;
+    // Withdrawing its key ends the JWT at a known time, which an expiry would not do on a busy machine.
+    let next = JwtKey::new("2");
+    site.trust(&[&site.key, &next]).await;
+    site.write(
+        "pay",
+        &next.sign(&json!({"aud": "quorate", "sub": "pay", "exp": u32::MAX})),
+    );
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    site.trust(&[&next]).await;
+    shows("second").await;
+    assert_eq!(watch.exit_status(), None);
+}
+
+#[tokio::test]
 async fn prune_removes_only_what_the_same_source_has_created() {
     let site = Site::start().await;
     site.ok("admin", "role set by-hand cluster-read").await;
@@ -133,9 +162,11 @@ async fn prune_removes_only_what_the_same_source_has_created() {
     assert!(site.ok("admin", "apply @copy --prune").await.contains("no changes"));
     let roles = fs::read_to_string(site.path("copy/roles.toml")).unwrap();
     assert!(roles.contains("by-hand") && !roles.contains("old"), "{roles}");
+    let adopted = site.ok("admin", "apply @copy --adopt").await;
     assert!(
-        site.ok("admin", "apply @copy --adopt")
-            .await
-            .contains("adopt service shop/pay")
+        adopted.contains("adopt role by-hand") && !adopted.contains("shop/pay"),
+        "{adopted}"
     );
+    let adopted = site.ok("admin", "apply @copy --adopt-from=shop").await;
+    assert!(adopted.contains("adopt service shop/pay"), "{adopted}");
 }

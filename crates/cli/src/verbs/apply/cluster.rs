@@ -23,6 +23,8 @@ pub(super) struct Cluster {
     pub(super) sources: BTreeMap<ObjectName, SourceName>,
     /// The roles that tokens have.
     pub(super) roles_of_tokens: BTreeSet<RoleName>,
+    /// The issuers that have blocked subjects.
+    pub(super) with_blocks: BTreeSet<ObjectName>,
     pub(super) access: AccessStatus,
 }
 
@@ -46,6 +48,7 @@ impl Cluster {
             definitions: BTreeMap::new(),
             sources: sources.collect(),
             roles_of_tokens: BTreeSet::new(),
+            with_blocks: BTreeSet::new(),
             access: client.check_access().await?.value,
         };
         if cluster.allows(&Permission::Cluster(ClusterAction::ManageAccess)) {
@@ -86,7 +89,10 @@ impl Cluster {
             );
         }
         for state in client.list_issuers().await?.value {
-            (self.definitions).insert(ObjectName::Issuer(state.name), Definition::Issuer(state.issuer));
+            let object = ObjectName::Issuer(state.name);
+            self.with_blocks
+                .extend((!state.blocked.is_empty()).then(|| object.clone()));
+            self.definitions.insert(object, Definition::Issuer(state.issuer));
         }
         let tokens = client.list_tokens().await?.value;
         self.roles_of_tokens = tokens.into_iter().flat_map(|token| token.roles).collect();

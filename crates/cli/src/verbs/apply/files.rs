@@ -153,6 +153,7 @@ pub(super) fn write(
     directory: &Path,
     source: &SourceName,
     objects: &BTreeMap<ObjectName, Definition>,
+    sources: &BTreeMap<ObjectName, SourceName>,
 ) -> io::Result<()> {
     fs::create_dir_all(directory)?;
     if !find(directory, DEPTH_MAX).map_err(io::Error::other)?.is_empty() {
@@ -161,6 +162,8 @@ pub(super) fn write(
     let mut files = BTreeMap::from([("source.toml".to_owned(), vec![format!("source = \"{source}\"\n")])]);
     for (object, definition) in objects {
         let (table, file) = table_of(object, definition);
+        let other = sources.get(object).filter(|it| *it != source);
+        let file = other.map_or(file, |other| format!("of-source-{other}.toml"));
         files.entry(file).or_default().push(table);
     }
     (files.iter()).try_for_each(|(name, tables)| fs::write(directory.join(name), tables.join("\n")))
@@ -210,9 +213,9 @@ guard_share = "40%"
         assert_eq!(objects.len(), 4);
         let directory = tempfile::tempdir().unwrap();
         let source = "copy".parse().unwrap();
-        write(directory.path(), &source, &objects).unwrap();
+        write(directory.path(), &source, &objects, &BTreeMap::new()).unwrap();
         assert_eq!(definitions(Files::read(directory.path()).unwrap()), objects);
-        assert!(write(directory.path(), &source, &objects).is_err());
+        assert!(write(directory.path(), &source, &objects, &BTreeMap::new()).is_err());
     }
 
     #[test]

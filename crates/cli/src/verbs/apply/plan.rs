@@ -64,6 +64,12 @@ pub(super) fn steps<'a>(files: &'a Files, cluster: &'a Cluster, args: &ApplyArgs
         });
     }
     check_roles(&steps, files, cluster)?;
+    if let Some(step) = (steps.iter()).find(|it| it.after.is_none() && cluster.with_blocks.contains(it.object)) {
+        return Err(format!(
+            "the {} has blocked subjects, which another name would admit: unblock them, or use `quorate issuer delete`",
+            step.object
+        ));
+    }
     Ok(steps)
 }
 
@@ -85,28 +91,30 @@ fn step_to<'a>(
     let after = Some(definition).filter(|it| !it.is_empty());
     let source = cluster.sources.get(object);
     let is_own = source == Some(&files.source);
-    if let Some(other) = source.filter(|_| !is_own && before != after && !args.adopt) {
+    let adopts = source.map_or(args.adopt, |source| args.adopt_from.as_ref() == Some(source));
+    if let Some(other) = source.filter(|_| !is_own && before != after && !adopts) {
         return Err(format!(
-            "the source {other} has created the {object}: change it there, or use --adopt"
+            "the source {other} has created the {object}: change it there, or use --adopt-from {other}"
         ));
     }
-    let is_claimed = after.is_some() && !is_own && (before.is_none() || args.adopt);
+    let is_claimed = after.is_some() && !is_own && (before.is_none() || adopts);
+    let lacks_source = after.is_some() && source.is_none() && !is_claimed;
     let action = match (before, after) {
         (None, Some(_)) => Action::Create,
         (Some(_), None) => Action::Remove,
         (Some(_), Some(_)) if before != after => Action::Change,
         _ if is_claimed => Action::Adopt,
+        _ if lacks_source => Action::Keep,
         _ => return Ok(None),
     };
-    let is_foreign = action == Action::Change && !is_own && !is_claimed;
     Ok(Some(Step {
         action,
         object,
         before,
         after,
         is_claimed,
-        note: if is_foreign {
-            "this source has not created it, so --prune never removes it"
+        note: if lacks_source {
+            "it has no source, so --prune never removes it; --adopt changes that"
         } else {
             ""
         },

@@ -12,10 +12,12 @@ pub trait Claims {
     /// The values of a claim as texts: one, those of a list, or none.
     fn values(&self, claim: &str) -> Vec<String>;
 
-    /// The value of a claim that has exactly one.
-    fn single(&self, claim: &str) -> Option<String> {
-        let [value] = self.values(claim).try_into().ok()?;
-        Some(value)
+    /// The value of a claim that is no list.
+    fn single(&self, claim: &str) -> Option<String>;
+
+    /// Whether a claim may give permissions or name the caller. Many providers let people enter any email address.
+    fn is_trusted(&self, claim: &str) -> bool {
+        claim != "email" || self.single("email_verified").is_none_or(|it| it != "false")
     }
 }
 
@@ -85,7 +87,9 @@ impl Binding {
                     None => value == expected,
                 })
         };
-        self.0.when.iter().all(holds) && !self.0.unless.iter().any(holds)
+        self.0.when.keys().all(|claim| claims.is_trusted(claim))
+            && self.0.when.iter().all(holds)
+            && !self.0.unless.iter().any(holds)
     }
 
     /// The roles without a placeholder, which no name can contain.
@@ -111,7 +115,7 @@ impl Binding {
 /// The value of a claim, if it is a name. It must not add a wildcard, a folder or a word to a rule.
 fn name_in(claims: &dyn Claims, claim: &str) -> Option<String> {
     let is_allowed = |c: char| c.is_ascii_graphic() && !matches!(c, '*' | '/');
-    let value = claims.single(claim)?;
+    let value = claims.single(claim).filter(|_| claims.is_trusted(claim))?;
     (!value.is_empty() && value.chars().all(is_allowed)).then_some(value)
 }
 

@@ -137,8 +137,8 @@ impl Issuer {
             "" => "sub",
             claim => claim,
         };
-        let subject = claims.single(claim).and_then(|text| text.parse().ok());
-        subject.ok_or(JwtProblem::NoSubject)
+        let subject = claims.single(claim).filter(|_| claims.is_trusted(claim));
+        subject.and_then(|text| text.parse().ok()).ok_or(JwtProblem::NoSubject)
     }
 
     /// The identity with the permissions of all bindings that match the claims of a verified JWT.

@@ -256,9 +256,14 @@ impl CallerRegistry {
         Judge::new(&self.caller, state, self.shared.clock.wall_ms()).into_grants()
     }
 
-    /// Whether access is enforced, and the caller presented an administrator token that this member no longer has.
-    pub(crate) fn is_former_administrator(&self) -> bool {
-        self.caller.has_replaced_admin_token() && self.shared.consensus.view().access().is_enforced()
+    /// Whether access is enforced, and the token of the caller has ended without a change of the access rules: it was
+    /// the administrator token of this member, or that of a login.
+    pub(crate) fn has_lost_token(&self) -> bool {
+        if self.caller.identity().is_none() && !self.caller.has_replaced_admin_token() {
+            return false;
+        }
+        let state = self.shared.consensus.view();
+        state.access().is_enforced() && (self.caller.is_administrator() || self.caller.has_logged_out(state.access()))
     }
 
     /// Waits until the administrator token that the caller presented is removed or replaced while access is enforced,
@@ -266,7 +271,7 @@ impl CallerRegistry {
     /// beside the changes of the state. Never returns for other callers. Cancel-safe.
     pub async fn admin_token_revoked(&self) -> Error {
         self.caller.admin_token_replaced().await;
-        if !self.is_former_administrator() {
+        if !self.has_lost_token() {
             // Enforcing access changes the state.
             future::pending::<()>().await;
         }
@@ -348,7 +353,7 @@ impl CallerRegistry {
     }
 
     fn note_refusals(&self, needs: &Needs, refusal: &Refusal, count: u64) {
-        if self.caller.source().is_member_task() {
+        if self.caller.source().is_member_task() || *refusal == Refusal::Token(TokenProblem::OutdatedJwt) {
             return;
         }
         let now = self.shared.clock.now();

@@ -47,6 +47,7 @@ struct Parts {
 /// The owner of a credential, which may have expired.
 struct Bearer {
     sender: Sender,
+    is_blocked: bool,
     valid_from_ms: u64,
     expires_at_ms: Option<u64>,
 }
@@ -121,6 +122,8 @@ pub(crate) enum TokenProblem {
     NotImported,
     #[error("the token has expired: use another one")]
     Expired,
+    #[error("the JWT has become invalid during the request")]
+    OutdatedJwt,
     #[error(transparent)]
     Jwt(#[from] JwtProblem),
 }
@@ -247,6 +250,7 @@ impl Parts {
     fn bearer(&self, access: &Access) -> Result<Bearer, TokenProblem> {
         let of_token = |token: &Arc<Token>| Bearer {
             sender: Sender::Token(token.id),
+            is_blocked: false,
             valid_from_ms: 0,
             expires_at_ms: token.expires_at_ms,
         };
@@ -263,29 +267,35 @@ impl Parts {
                     return Ok(of_token(token));
                 }
                 let token = access.logins().token(hash).ok_or(TokenProblem::NotImported)?;
-                Ok(self.of_identity(Arc::clone(&token.identity), 0, token.expires_at_ms))
+                Ok(Bearer {
+                    sender: self.sender_of(Arc::clone(&token.identity)),
+                    is_blocked: access.logins().is_blocked(&token.identity),
+                    valid_from_ms: 0,
+                    expires_at_ms: token.expires_at_ms,
+                })
             }
             Credential::Jwt => {
                 let jwt = self.jwt.as_ref().ok_or(TokenProblem::Malformed)?;
                 let verified = jwt.verify(access.logins().issuers())?;
-                Ok(self.of_identity(verified.identity, verified.valid_from_ms, Some(verified.expires_at_ms)))
+                Ok(Bearer {
+                    sender: self.sender_of(verified.identity),
+                    is_blocked: verified.blocks.iter().any(|it| access.logins().blocks().contains(it)),
+                    valid_from_ms: verified.valid_from_ms,
+                    expires_at_ms: Some(verified.expires_at_ms),
+                })
             }
         }
     }
 
-    fn of_identity(&self, identity: Arc<JwtIdentity>, valid_from_ms: u64, expires_at_ms: Option<u64>) -> Bearer {
+    fn sender_of(&self, identity: Arc<JwtIdentity>) -> Sender {
         self.identity.get_or_init(|| Arc::clone(&identity));
-        Bearer {
-            sender: Sender::Jwt(identity),
-            valid_from_ms,
-            expires_at_ms,
-        }
+        Sender::Jwt(identity)
     }
 
     /// That bearer, if it is accepted at `now_ms`.
     fn valid_sender(&self, access: &Access, now_ms: u64) -> Result<Sender, TokenProblem> {
         let bearer = self.bearer(access)?;
-        if matches!(&bearer.sender, Sender::Jwt(identity) if access.logins().is_blocked(identity)) {
+        if bearer.is_blocked {
             Err(JwtProblem::Blocked.into())
         } else if now_ms < bearer.valid_from_ms {
             Err(JwtProblem::Early.into())
@@ -407,6 +417,11 @@ impl Caller {
         token.is_some_and(|token| token.is_replaced_by(*token.current.borrow()))
     }
 
+    /// Whether the caller presented the token of a login that has been logged out.
+    pub(crate) fn has_logged_out(&self, access: &Access) -> bool {
+        matches!(self.0.credential, Credential::Imported(hash) if self.identity().is_some() && access.logins().token(hash).is_none())
+    }
+
     /// Waits until [`Caller::has_replaced_admin_token`] is true.
     pub(crate) async fn admin_token_replaced(&self) {
         if let Some(token) = &self.0.admin_token {
@@ -452,7 +467,15 @@ impl Caller {
         } else if self.is_administrator() {
             Ok(Sender::Administrator)
         } else {
-            self.0.valid_sender(access, now_ms)
+            let was_valid_jwt = self.0.jwt.is_some() && matches!(self.0.key, CallerKey::Token(_));
+            let sender = self.0.valid_sender(access, now_ms);
+            sender.map_err(|problem| {
+                if was_valid_jwt {
+                    TokenProblem::OutdatedJwt
+                } else {
+                    problem
+                }
+            })
         }
     }
 }

@@ -132,6 +132,7 @@ impl From<Refusal> for Error {
     fn from(refusal: Refusal) -> Self {
         match refusal {
             Refusal::Token(TokenProblem::Missing) => Self::NoToken,
+            Refusal::Token(TokenProblem::OutdatedJwt) => Self::OutdatedJwt,
             Refusal::Token(problem) => Self::Unauthenticated {
                 problem: problem.to_string(),
             },

@@ -11,7 +11,7 @@ use jsonwebtoken::{Header, TokenData, Validation, dangerous::insecure_decode, er
 use parking_lot::Mutex;
 use quick_cache::{Weighter, sync::Cache};
 use quorate_model::{Claims as _, IssuerName, JWT_LEN_MAX, JwtIdentity, JwtProblem, KeyOrigin, TokenId};
-use quorate_state::{Issuers, StoredIssuer};
+use quorate_state::{Block, Issuers, StoredIssuer};
 use ring::digest::{SHA256, digest};
 
 use claims::JsonClaims;
@@ -41,6 +41,8 @@ pub(crate) struct Jwt {
 #[derive(Debug, Clone)]
 pub(crate) struct Verified {
     pub(crate) identity: Arc<JwtIdentity>,
+    /// Each of them refuses it: its subject at all issuers that have its key.
+    pub(crate) blocks: Arc<[Block]>,
     pub(crate) valid_from_ms: u64,
     pub(crate) expires_at_ms: u64,
 }
@@ -107,7 +109,7 @@ impl Jwt {
         if self.verify(issuers).err() != Some(JwtProblem::UnknownKey) {
             return Vec::new();
         }
-        let candidates = self.decode().and_then(|jwt| self.candidates(&jwt.claims, issuers));
+        let candidates = self.decode().and_then(|jwt| Self::candidates(&jwt.claims, issuers));
         let candidates = candidates.into_iter().flatten();
         let fetched = candidates.filter(|it| !matches!(it.issuer.key_origin(), KeyOrigin::Listed(_)));
         fetched.map(|it| it.name.clone()).collect()
@@ -118,11 +120,11 @@ impl Jwt {
     }
 
     /// There may be several: many Kubernetes clusters have the same URL, and differ only by their keys.
-    fn candidates<'a>(&self, claims: &JsonClaims, issuers: &'a Issuers) -> Result<Vec<&'a StoredIssuer>, JwtProblem> {
+    fn candidates<'a>(claims: &JsonClaims, issuers: &'a Issuers) -> Result<Vec<&'a StoredIssuer>, JwtProblem> {
         let url = claims.single("iss");
         let audiences = claims.values("aud");
         let mut found: Vec<&StoredIssuer> = issuers.values().map(Arc::as_ref).collect();
-        found.retain(|it| self.issuer.as_ref().is_none_or(|name| *name == it.name));
+
         found.retain(|it| it.issuer.parts().url.is_empty() || Some(&it.issuer.parts().url) == url.as_ref());
         if found.is_empty() {
             return Err(JwtProblem::Issuer);
@@ -140,10 +142,23 @@ impl Jwt {
             return Err(JwtProblem::Algorithm);
         }
         let mut problem = JwtProblem::UnknownKey;
-        for stored in self.candidates(&claims, issuers)? {
-            match (self.check_signature(&header, stored)).and_then(|()| contents(stored, &claims)) {
+        let mut signers = Self::candidates(&claims, issuers)?;
+        signers.retain(|stored| {
+            let result = self.check_signature(&header, stored);
+            problem = result
+                .err()
+                .filter(|it| *it != JwtProblem::UnknownKey)
+                .unwrap_or(problem);
+            result.is_ok()
+        });
+        let block_at = |it: &&StoredIssuer| Some(Block::new(it.name.clone(), &it.issuer.subject(&claims).ok()?));
+        let blocks = signers.iter().filter_map(block_at).collect();
+        for stored in signers
+            .iter()
+            .filter(|it| self.issuer.as_ref().is_none_or(|name| *name == it.name))
+        {
+            match contents(stored, &claims, &blocks) {
                 Ok(verified) => return Ok(verified),
-                Err(JwtProblem::UnknownKey) => {}
                 Err(other) => problem = other,
             }
         }
@@ -152,10 +167,10 @@ impl Jwt {
 
     fn check_signature(&self, header: &Header, stored: &StoredIssuer) -> Result<(), JwtProblem> {
         let mut validation = Validation::new(header.alg);
-        // The clock of the cluster decides, with each request.
+        // The audience has selected the issuer, and the clock of the cluster decides with each request.
+        validation.validate_aud = false;
         validation.validate_exp = false;
         validation.required_spec_claims.clear();
-        validation.set_audience(&[&stored.issuer.parts().audience]);
         let mut problem = JwtProblem::UnknownKey;
         let keys = stored.keys().iter().filter_map(|text| PublicKey::parse(text));
         for key in keys.filter(|key| key.may_have_signed(header)) {
@@ -178,7 +193,7 @@ impl fmt::Debug for Jwt {
     }
 }
 
-fn contents(stored: &StoredIssuer, claims: &JsonClaims) -> Result<Verified, JwtProblem> {
+fn contents(stored: &StoredIssuer, claims: &JsonClaims, blocks: &Arc<[Block]>) -> Result<Verified, JwtProblem> {
     let expires_at_ms = claims.time_ms("exp")?.ok_or(JwtProblem::NoExpiry)?;
     let not_before_ms = claims.time_ms("nbf")?.unwrap_or_default();
     let subject = stored.issuer.subject(claims)?;
@@ -188,6 +203,7 @@ fn contents(stored: &StoredIssuer, claims: &JsonClaims) -> Result<Verified, JwtP
     let id = TokenId::from_random(u64::from_be_bytes(*bits));
     Ok(Verified {
         identity: Arc::new(stored.issuer.bind((stored.name.clone(), subject, id), claims)?),
+        blocks: Arc::clone(blocks),
         valid_from_ms: not_before_ms.saturating_sub(CLOCK_SKEW_MS),
         expires_at_ms,
     })

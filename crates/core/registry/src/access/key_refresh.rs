@@ -150,7 +150,7 @@ impl KeyRefresh {
         let has_keys = fetched.is_ok();
         match &fetched {
             Ok(keys) if *keys == stored.fetched_keys && stored.problem.is_empty() => return true,
-            Err(problem) if *problem == stored.problem => return false,
+            Err(problem) if without_digits(problem).eq(without_digits(&stored.problem)) => return false,
             Ok(keys) => tracing::info!(issuer = %stored.name, keys = keys.len(), "fetched the keys of an issuer"),
             Err(problem) => tracing::warn!(issuer = %stored.name, problem, "cannot fetch the keys of an issuer"),
         }
@@ -161,6 +161,11 @@ impl KeyRefresh {
         let own_id = self.consensus.identity().member_id;
         self.consensus.propose(own_id, encoded, TIMEOUT).await.is_ok() && has_keys
     }
+}
+
+/// Problems contain times and addresses, which must not cause a log entry for each attempt.
+fn without_digits(problem: &str) -> impl Iterator<Item = char> {
+    problem.chars().filter(|c| !c.is_ascii_digit())
 }
 
 #[cfg(test)]

@@ -116,8 +116,18 @@ impl LoginRequests<'_> {
     }
 
     async fn write(self, command: LoginCommand, time_left: Duration) -> Result<WithHeader<Effect>, Error> {
+        // A repeated removal would report that there was nothing to remove.
+        let is_removal = matches!(
+            command,
+            LoginCommand::DeleteIssuer(_) | LoginCommand::SetBlocked(_, false)
+        );
+        let retry = if is_removal {
+            Retry::NotIdempotent
+        } else {
+            Retry::Idempotent
+        };
         let command = Command::Login(Box::new(command));
         let deadline = self.registry.deadline(time_left);
-        (self.registry.write(&command, Retry::NotIdempotent, &deadline, changed)).await
+        (self.registry.write(&command, retry, &deadline, changed)).await
     }
 }

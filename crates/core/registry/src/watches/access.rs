@@ -59,7 +59,7 @@ impl WatchAccess {
     /// Whether the watcher may have lost permissions since the last call of [`WatchAccess::follow`].
     pub(super) fn may_have_narrowed(&self) -> bool {
         let has_expired = || self.expires_at_ms.is_some_and(|at| at <= self.caller.clock().wall_ms());
-        self.caller.access_rules() != self.judged_by || has_expired() || self.caller.is_former_administrator()
+        self.caller.access_rules() != self.judged_by || has_expired() || self.caller.has_lost_token()
     }
 
     /// See [`CallerRegistry::admin_token_revoked`].

@@ -16,7 +16,7 @@ const BLOCKS_MAX: usize = 5_000;
 const TOKENS_MAX: usize = 100_000;
 
 /// The tokens of one identity. A further one replaces its oldest, so that it cannot use up those of the cluster.
-const TOKENS_PER_IDENTITY_MAX: usize = 10_000;
+const TOKENS_PER_IDENTITY_MAX: usize = 4_096;
 
 pub(super) fn apply(state: &mut State, command: &LoginCommand, sender: Option<&Sender>) -> Applied {
     let has_changed = match command {
@@ -26,7 +26,7 @@ pub(super) fn apply(state: &mut State, command: &LoginCommand, sender: Option<&S
         LoginCommand::SetBlocked(block, true) => block_subject(state, block)?,
         LoginCommand::SetBlocked(block, false) => state.remove_login_object(&LoginObject::Block(block.clone())),
         LoginCommand::LogIn(hash, now_ms) => log_in(state, *hash, *now_ms, sender)?,
-        // Its holder gives it up, so the streams of all other callers need no new check.
+        // Logouts are frequent, so they do not narrow the access rules: the streams of such a token look it up.
         LoginCommand::LogOut(hash) => {
             let token = state.access().logins().token(*hash).cloned();
             token.is_some_and(|token| state.remove_login_object(&LoginObject::Token(token)))

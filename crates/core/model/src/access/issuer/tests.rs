@@ -6,6 +6,10 @@ impl Claims for &[(&str, &str)] {
         let found = self.iter().filter(|(name, _)| *name == claim);
         found.map(|(_, value)| (*value).to_owned()).collect()
     }
+
+    fn single(&self, claim: &str) -> Option<String> {
+        self.values(claim).pop()
+    }
 }
 
 fn binding(roles: &[&str], texts: &[&str]) -> BindingParts {
@@ -47,7 +51,18 @@ fn value_of_a_claim_is_a_name_and_never_a_pattern() {
         assert_eq!(bound(&own, &[("name", value)]), Err(JwtProblem::NoBinding), "{value:?}");
     }
     assert_eq!(bound(&own, &[]), Err(JwtProblem::NoBinding));
-    assert_eq!(bound(&own, &[("name", "a"), ("name", "b")]), Err(JwtProblem::NoBinding));
+}
+
+#[test]
+fn unverified_email_excludes_and_never_admits() {
+    let unverified = [("email", "a"), ("email_verified", "false")];
+    let [mut admitting, mut excluding] = [binding(&["a"], &[]), binding(&["a"], &[])];
+    admitting.when.insert("email".to_owned(), "a".to_owned());
+    excluding.unless.clone_from(&admitting.when);
+    assert!(bound(&admitting, &unverified[..1]).is_ok());
+    for each in [admitting, excluding, binding(&["${email}"], &[])] {
+        assert_eq!(bound(&each, &unverified), Err(JwtProblem::NoBinding), "{each:?}");
+    }
 }
 
 #[test]

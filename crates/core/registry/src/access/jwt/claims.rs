@@ -29,14 +29,14 @@ impl JsonClaims {
 
 impl Claims for JsonClaims {
     fn values(&self, claim: &str) -> Vec<String> {
-        // Many providers let people enter any address.
-        if claim == "email" && self.values("email_verified") == ["false"] {
-            return Vec::new();
-        }
         match self.find(claim) {
             Some(Value::Array(list)) => list.iter().filter_map(text).collect(),
             other => other.and_then(text).into_iter().collect(),
         }
+    }
+
+    fn single(&self, claim: &str) -> Option<String> {
+        text(self.find(claim)?)
     }
 }
 

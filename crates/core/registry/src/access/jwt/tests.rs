@@ -60,6 +60,7 @@ fn wrong_claims_are_refused() {
         ("sub", Value::Null, JwtProblem::NoSubject),
         ("sub", json!("a\nb"), JwtProblem::NoSubject),
         ("kubernetes.io", json!({"namespace": "*"}), JwtProblem::NoBinding),
+        ("kubernetes.io", json!({"namespace": ["shop"]}), JwtProblem::NoBinding),
         ("padding", json!("x".repeat(JWT_LEN_MAX)), JwtProblem::Malformed),
     ] {
         let mut changed = claims();
@@ -116,13 +117,19 @@ fn cached_jwt_is_refused_once_its_key_is_withdrawn() {
 }
 
 #[test]
-fn unverified_email_is_no_claim() {
-    let email = |verified: Value| {
-        let claims: JsonClaims = serde_json::from_value(json!({"email": "a@b", "email_verified": verified})).unwrap();
-        claims.single("email")
-    };
-    assert_eq!([email(json!(false)), email(json!("false"))], [None, None]);
-    assert!(email(json!(true)).is_some() && email(Value::Null).is_some());
+fn block_at_any_issuer_with_the_key_applies() {
+    let key = JwtKey::new("1");
+    let keys = [key.jwk().to_string()];
+    let issuers = Arc::new(BTreeMap::from([
+        issuer("a", &keys),
+        issuer("b", &keys),
+        issuer("c", &[]),
+    ]));
+    let verified = Jwt::new(&key.sign(&claims()), "b".parse().ok())
+        .verify(&issuers)
+        .unwrap();
+    assert_eq!(verified.identity.to_string(), "web (b)");
+    assert!(verified.blocks.iter().map(|it| it.issuer().as_str()).eq(["a", "b"]));
 }
 
 #[test]

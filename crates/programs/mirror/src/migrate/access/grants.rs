@@ -72,6 +72,24 @@ impl<'a> Grants<'a> {
         }
     }
 
+    /// Whether one of these rules takes away a right of `other`, if a token has both.
+    pub(super) fn restricts(&self, other: &Self) -> bool {
+        let own = self
+            .0
+            .iter()
+            .filter(|(scope, it)| it.is_explicit && ["key", "service"].contains(&scope.resource));
+        own.into_iter().any(|(scope, grant)| {
+            other.0.iter().any(|(wider, given)| {
+                let prevails = if scope == wider {
+                    grant.level == Level::Deny || !given.is_explicit
+                } else {
+                    wider.resource == scope.resource && !wider.is_exact && scope.name.starts_with(&wider.name)
+                };
+                prevails && grant.right() < given.right()
+            })
+        })
+    }
+
     /// The translated rules, by their source.
     pub(super) fn rules(&self) -> Result<BTreeMap<&'a str, Vec<AnyRule>>, String> {
         let mut rules = BTreeMap::<&'a str, Vec<AnyRule>>::new();

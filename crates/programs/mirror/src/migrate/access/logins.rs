@@ -28,6 +28,9 @@ pub(crate) struct Login {
     pub(crate) implied: BTreeSet<String>,
 }
 
+/// A binding, with the permissions and the token that Consul creates for it.
+type Bound = (BindingParts, Permissions, AclToken);
+
 /// The claims behind the variables of an auth method, such as `value.job` or `list.groups`.
 struct Variables(BTreeMap<String, String>);
 
@@ -42,14 +45,18 @@ impl Translator {
         let mut parts = issuer_parts(method)?;
         let mut roles = Vec::new();
         let mut implied = BTreeSet::new();
+        let mut tokens = Vec::new();
         for rule in binding_rules {
+            let id = text(rule, "ID");
             let bound = self.bindings(rule, &variables, names);
-            for (binding, permissions) in bound.map_err(|it| format!("binding rule {}: {it}", text(rule, "ID")))? {
+            for (binding, permissions, token) in bound.map_err(|it| format!("binding rule {id}: {it}"))? {
+                tokens.push((id, token));
                 roles.extend(permissions.roles);
                 implied.extend(permissions.implied);
                 parts.bindings.push(binding.try_into().map_err(|it| format!("{it}"))?);
             }
         }
+        self.check_additive(&tokens)?;
         Ok(Login {
             name: text(method, "Name").parse().map_err(|it| format!("{it}"))?,
             issuer: parts.try_into().map_err(|it| format!("{it}"))?,
@@ -58,12 +65,24 @@ impl Translator {
         })
     }
 
-    fn bindings(
-        &self,
-        rule: &Value,
-        variables: &Variables,
-        names: &Names,
-    ) -> Result<Vec<(BindingParts, Permissions)>, String> {
+    /// Consul merges the policies of all matching rules, where one can restrict another. Bindings only add up.
+    fn check_additive(&self, tokens: &[(&str, AclToken)]) -> Result<(), String> {
+        let merged: Result<Vec<_>, String> = tokens
+            .iter()
+            .map(|(id, it)| Ok((id, self.merged(it)?.grants)))
+            .collect();
+        let merged = merged?;
+        for (id, grants) in &merged {
+            if let Some((other, _)) = merged.iter().find(|(other, it)| other != id && grants.restricts(it)) {
+                return Err(format!(
+                    "binding rule {id} can take away rights that binding rule {other} gives"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn bindings(&self, rule: &Value, variables: &Variables, names: &Names) -> Result<Vec<Bound>, String> {
         let selected = variables.conditions(text(rule, "Selector"))?;
         let name = text(rule, "BindName");
         let (field, listed) = match text(rule, "BindType") {
@@ -84,21 +103,18 @@ impl Translator {
             let Some(mut binding) = selecting(&template, text(linked, "Name"), selected.clone())? else {
                 continue;
             };
-            let permissions = self.permissions(&token(json!({field: [{"ID": linked["ID"]}]})))?;
+            let token = token(json!({field: [{"ID": linked["ID"]}]}));
+            let permissions = self.permissions(&token)?;
             binding.roles = permissions.roles.iter().map(|it| it.name().to_string()).collect();
-            bindings.push((binding, permissions));
+            bindings.push((binding, permissions, token));
         }
         Ok(bindings)
     }
 
-    fn of_template(
-        &self,
-        mut binding: BindingParts,
-        template: &str,
-        name: &str,
-    ) -> Result<Vec<(BindingParts, Permissions)>, String> {
+    fn of_template(&self, mut binding: BindingParts, template: &str, name: &str) -> Result<Vec<Bound>, String> {
         let policy = json!({"TemplateName": template, "TemplateVariables": {"Name": PLACEHOLDER}});
-        let mut permissions = self.permissions(&token(json!({"TemplatedPolicies": [policy]})))?;
+        let token = token(json!({"TemplatedPolicies": [policy]}));
+        let mut permissions = self.permissions(&token)?;
         for role in permissions.roles.drain(..) {
             let rules = role.rules().iter().map(ToString::to_string);
             let rules = rules.chain(role.key_rules().iter().map(ToString::to_string));
@@ -108,7 +124,7 @@ impl Translator {
         for claim in name.split("${").skip(1).filter_map(|it| Some(it.split_once('}')?.0)) {
             binding.when.entry(claim.to_owned()).or_insert_with(|| "*".to_owned());
         }
-        Ok(vec![(binding, permissions)])
+        Ok(vec![(binding, permissions, token)])
     }
 }
 
@@ -240,7 +256,8 @@ fn literal(text: &str) -> Option<String> {
 mod tests {
     use super::{super::Settings, *};
 
-    fn translate(binding_rule: &Value) -> Result<Value, String> {
+    fn translate(binding_rules: &[&Value]) -> Result<Value, String> {
+        let denial = json!({"ID": "d", "Name": "denial", "Rules": "key_prefix \"a/\" { policy = \"deny\" }"});
         let policy = json!({"ID": "p", "Name": "reader", "Rules": "key_prefix \"\" { policy = \"read\" }"});
         let role = json!({"ID": "r", "Name": "nomad-shop-tasks", "Policies": [{"ID": "p"}]});
         let settings = Settings {
@@ -250,7 +267,7 @@ mod tests {
         };
         let translator = Translator::new(
             settings,
-            &[serde_json::from_value(policy.clone()).unwrap()],
+            &[&policy, &denial].map(|it| serde_json::from_value(it.clone()).unwrap()),
             &[serde_json::from_value(role.clone()).unwrap()],
         );
         let method = json!({"Name": "nomad-workloads", "Type": "jwt", "MaxTokenTTL": "1h0m0s", "Config": {
@@ -261,9 +278,9 @@ mod tests {
         }});
         let names = Names {
             roles: vec![role, json!({"ID": "other", "Name": "operators"})],
-            policies: vec![policy],
+            policies: vec![policy, denial],
         };
-        let login = translator.login(&method, &[binding_rule], &names)?;
+        let login = translator.login(&method, binding_rules, &names)?;
         assert_eq!(login.issuer.parts().consul_login_seconds, Some(3_600));
         Ok(json!(login.issuer.parts().bindings))
     }
@@ -272,7 +289,7 @@ mod tests {
     fn binding_rules_of_nomad_become_bindings() {
         let service =
             json!({"Selector": "\"service\" in value", "BindType": "service", "BindName": "${value.service}"});
-        let bindings = translate(&service).unwrap();
+        let bindings = translate(&[&service]).unwrap();
         assert_eq!(bindings[0]["when"], json!({"nomad_service": "*"}));
         assert!(elements(&bindings[0]["rules"]).contains(&json!("register default/${nomad_service}")));
 
@@ -281,7 +298,8 @@ mod tests {
             "BindType": "role",
             "BindName": "nomad-${value.namespace}-tasks",
         });
-        let bindings = translate(&tasks).unwrap();
+        let bindings = translate(&[&tasks]).unwrap();
+        translate(&[&service, &tasks]).unwrap();
         let [binding] = elements(&bindings) else {
             panic!("{bindings}")
         };
@@ -303,7 +321,15 @@ mod tests {
             "value.other == a",
         ] {
             let rule = json!({"Selector": selector, "BindType": "policy", "BindName": "reader"});
-            assert!(translate(&rule).is_err(), "{selector}");
+            assert!(translate(&[&rule]).is_err(), "{selector}");
         }
+    }
+
+    #[test]
+    fn rule_that_restricts_another_skips_the_method() {
+        let [allowing, denying] =
+            ["reader", "denial"].map(|it| json!({"ID": it, "BindType": "policy", "BindName": it}));
+        let problem = translate(&[&allowing, &denying]).unwrap_err();
+        assert!(problem.contains("denial can take away"), "{problem}");
     }
 }
