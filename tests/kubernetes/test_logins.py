@@ -61,7 +61,7 @@ class Logins(release.Namespace):
         project_token()
         pod = f"quorate {endpoints} --tls-ca-file ca.pem --token-file token"
         self.assertIn("register default/orders", self.refused(f"{pod} register orders --id a --address 192.0.2.1 --port 80"))
-        self.spawn(f"{pod} run --service pay --id a --address 192.0.2.1 --port 80 --ttl 5s -- sleep 600")
+        self.spawn(f"{pod} register pay --id a --address 192.0.2.1 --port 80 --ttl 5s --keep-alive")
 
         def instances():
             return json.loads(self.shell(f"{admin} resolve pay --output json"))["instances"]

@@ -68,7 +68,7 @@ pub(crate) use key::{
 };
 pub(crate) use lease::{LeaseArgs, LeaseListArgs, LeaseShowArgs, LeaseVerb};
 pub(crate) use lock::{LockArgs, LockBreakArgs, LockListArgs, LockRunArgs, LockVerb};
-pub(crate) use logins::{ApplyArgs, ExportArgs, IssuerArgs, IssuerVerb, LoginArgs, SubjectArgs};
+pub(crate) use logins::{ApplyArgs, ExportArgs, IssuerArgs, IssuerVerb, LoginArgs};
 pub(crate) use member::{
     AddArgs, CanStopArgs, DemoteArgs, KeepArgs, MemberArgs, MemberRefArgs, MemberVerb, PromoteArgs, ReplaceArgs,
     TransferLeaderArgs, UpdateArgs,

@@ -49,8 +49,17 @@ pub(crate) enum IssuerVerb {
 pub(crate) struct SubjectArgs {
     /// The name of the issuer.
     pub(crate) issuer: IssuerName,
-    /// The subject, as `quorate whoami` and `quorate events` show it.
-    pub(crate) subject: Subject,
+    /// The subject, as `quorate events` shows it. The cluster cannot tell whether it exists.
+    subject: Subject,
+}
+
+impl SubjectArgs {
+    /// The subject without the name of its issuer, which follows it in all output.
+    pub(crate) fn subject(&self) -> Subject {
+        let bare = self.subject.as_str().strip_suffix(&format!(" ({})", self.issuer));
+        bare.and_then(|it| it.parse().ok())
+            .unwrap_or_else(|| self.subject.clone())
+    }
 }
 
 /// See [`IssuerVerb::Block`].

@@ -72,7 +72,7 @@ pub enum LoginCommand {
     DeleteIssuer(IssuerName),
     /// Records the keys, or the problem, that the leader has found for the definition with this revision.
     SetKeys(IssuerName, Revision, Result<Vec<String>, String>),
-    /// Blocks a subject, or admits it again.
+    /// Blocks a subject and deletes its tokens, or admits it again.
     SetBlocked(Block, bool),
     /// Creates a token with this hash for the identity of the sender, at this wall-clock time.
     LogIn(TokenHash, u64),
@@ -101,6 +101,10 @@ impl Block {
         Self { issuer, subject }
     }
 
+    pub(crate) fn covers(&self, identity: &JwtIdentity) -> bool {
+        self.issuer == *identity.issuer() && self.subject.eq_ignore_ascii_case(identity.subject().as_str())
+    }
+
     /// The name of the issuer.
     pub fn issuer(&self) -> &IssuerName {
         &self.issuer
@@ -123,11 +127,6 @@ impl Logins {
     /// The blocked subjects.
     pub fn blocks(&self) -> &OrdSet<Block> {
         &self.blocks
-    }
-
-    /// Whether the subject of an identity is blocked.
-    pub fn is_blocked(&self, identity: &JwtIdentity) -> bool {
-        !self.blocks.is_empty() && (self.blocks).contains(&Block::new(identity.issuer().clone(), identity.subject()))
     }
 
     /// The token with this hash, which may have expired.

@@ -87,7 +87,9 @@ async fn jwt_registers_only_its_own_service_until_its_subject_is_blocked() {
     let mut watch = Process::start(site.cluster.files(), "watch", site.arguments("pay", "watch pay"));
     let has_started = async || ensure(watch.output().contains("10.0.0.1"), watch.log());
     eventually(READY_WITHIN, "the watch has started", has_started).await;
-    site.ok("admin", "issuer block pods PAY --wait").await;
+    let mut as_shown = site.arguments("admin", "issuer block --wait pods");
+    as_shown.push("PAY (pods)".to_owned());
+    run(as_shown).await.exited_with(0);
     let refused = site.run("pay", "whoami").await.exited_with(1);
     refused.assert_stderr_line(&["is blocked"]);
     assert!(refused.stdout.contains("pay (pods)"), "{}", refused.stdout);
@@ -164,7 +166,7 @@ async fn prune_removes_only_what_the_same_source_has_created() {
     assert!(roles.contains("by-hand") && !roles.contains("old"), "{roles}");
     let adopted = site.ok("admin", "apply @copy --adopt").await;
     assert!(
-        adopted.contains("adopt role by-hand") && !adopted.contains("shop/pay"),
+        adopted.contains("adopt role by-hand") && adopted.contains("keep service shop/pay"),
         "{adopted}"
     );
     let adopted = site.ok("admin", "apply @copy --adopt-from=shop").await;

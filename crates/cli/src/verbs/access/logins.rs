@@ -10,7 +10,7 @@ use quorate_oidc::{Provider, claims_of};
 
 use super::wait_until_refused;
 use crate::{
-    args::{GlobalArgs, IssuerArgs, IssuerVerb, LoginArgs, SubjectArgs},
+    args::{GlobalArgs, IssuerArgs, IssuerVerb, LoginArgs},
     failure::Failure,
     output::{self, CallerView, ChangedView, IssuersView},
     stored_login::StoredLogin,
@@ -67,14 +67,20 @@ pub(in crate::verbs) async fn issuer(context: &Context, args: &IssuerArgs) -> Re
     match &args.verb {
         IssuerVerb::List => context.print(&IssuersView::from(&context.send(client.list_issuers()).await?)),
         IssuerVerb::Block(args) => {
-            let SubjectArgs { issuer, subject } = &args.subject;
-            let response = context.send(client.set_blocked(issuer, subject, true)).await?;
+            let blocking = async {
+                client
+                    .set_blocked(&args.subject.issuer, &args.subject.subject(), true)
+                    .await
+            };
+            let response = context.send(blocking).await?;
             context.print(&ChangedView::new(&response, ["blocked", "already blocked"]))?;
             let timeout = args.wait.then_some(args.wait_timeout);
             wait_until_refused(context, "the subject is blocked", response.header.revision, timeout).await
         }
-        IssuerVerb::Unblock(SubjectArgs { issuer, subject }) => {
-            let response = context.send(client.set_blocked(issuer, subject, false)).await?;
+        IssuerVerb::Unblock(args) => {
+            let issuer = &args.issuer;
+            let subject = args.subject();
+            let response = context.send(client.set_blocked(issuer, &subject, false)).await?;
             context.print(&ChangedView::new(&response, ["unblocked", "not found"]))?;
             let missing = || Failure::NotFound(format!("{subject} is not blocked at the issuer {issuer}"));
             response.value.changed.then_some(()).ok_or_else(missing)

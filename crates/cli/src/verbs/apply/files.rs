@@ -104,6 +104,9 @@ fn check(name: &str, definition: &Definition) -> Result<ObjectName, String> {
         if *name == RoleName::admin() {
             return Err("the role admin is built in: use another name".to_owned());
         }
+        if table.rules.iter().any(|rule| rule.0.to_string().contains("${")) {
+            return Err("placeholders work only in the bindings of issuers".to_owned());
+        }
         let rules = table.rules.iter().map(|rule| rule.0.clone());
         Role::new(name.clone(), rules.collect()).map_err(|problem| problem.to_string())?;
     }

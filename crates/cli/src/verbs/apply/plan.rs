@@ -31,7 +31,7 @@ pub(super) struct Step<'a> {
     pub(super) after: Option<&'a Definition>,
     /// Whether the source of the files becomes that of the object.
     pub(super) is_claimed: bool,
-    note: &'static str,
+    note: String,
 }
 
 /// The steps in their order. Fails if the cluster would refuse one of them, as far as that is known.
@@ -60,7 +60,7 @@ pub(super) fn steps<'a>(files: &'a Files, cluster: &'a Cluster, args: &ApplyArgs
             before,
             after,
             is_claimed: false,
-            note,
+            note: note.to_owned(),
         });
     }
     check_roles(&steps, files, cluster)?;
@@ -94,17 +94,24 @@ fn step_to<'a>(
     let adopts = source.map_or(args.adopt, |source| args.adopt_from.as_ref() == Some(source));
     if let Some(other) = source.filter(|_| !is_own && before != after && !adopts) {
         return Err(format!(
-            "the source {other} has created the {object}: change it there, or use --adopt-from {other}"
+            "the {object} belongs to the source {other}: change it there, or use --adopt-from {other}"
         ));
     }
     let is_claimed = after.is_some() && !is_own && (before.is_none() || adopts);
-    let lacks_source = after.is_some() && source.is_none() && !is_claimed;
+    let note = match source {
+        Some(other) if !is_own && adopts => format!("it is taken over from the source {other}"),
+        Some(other) if !is_own => format!("it belongs to the source {other}, which can remove it"),
+        None if after.is_some() && !is_claimed => {
+            "it has no source, so --prune never removes it: see --adopt".to_owned()
+        }
+        Some(_) | None => String::new(),
+    };
     let action = match (before, after) {
         (None, Some(_)) => Action::Create,
         (Some(_), None) => Action::Remove,
         (Some(_), Some(_)) if before != after => Action::Change,
         _ if is_claimed => Action::Adopt,
-        _ if lacks_source => Action::Keep,
+        _ if !note.is_empty() => Action::Keep,
         _ => return Ok(None),
     };
     Ok(Some(Step {
@@ -113,11 +120,7 @@ fn step_to<'a>(
         before,
         after,
         is_claimed,
-        note: if lacks_source {
-            "it has no source, so --prune never removes it; --adopt changes that"
-        } else {
-            ""
-        },
+        note,
     }))
 }
 
@@ -167,7 +170,7 @@ impl Step<'_> {
                 Action::Keep => "keep",
             },
             object: self.object.to_string(),
-            note: self.note.to_owned(),
+            note: self.note.clone(),
             lines: changes
                 .map(|it| format!("{} {}", it.tag(), it.value().trim_end()))
                 .collect(),

@@ -26,14 +26,16 @@ pub struct JwtIdentity {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages describe the variants")]
 pub enum JwtProblem {
-    #[error("the JWT is malformed, unsigned, or longer than {JWT_LEN_MAX} bytes")]
+    #[error("the JWT is malformed or unsigned, has a time that is no number, or is longer than {JWT_LEN_MAX} bytes")]
     Malformed,
     #[error("the algorithm of the JWT is not supported: use RSA, ES256, ES384 or Ed25519")]
     Algorithm,
     #[error("no issuer has the claim iss of the JWT as its url")]
     Issuer,
-    #[error("the claim aud of the JWT lacks the audience of its issuer")]
+    #[error("no issuer has both the claim iss of the JWT as its url, and an audience in its claim aud")]
     Audience,
+    #[error("the JWT is not of the issuer that the login names")]
+    AuthMethod,
     #[error("no issuer with the audience of the JWT has the key that signed it: see `quorate issuer list`")]
     UnknownKey,
     #[error("the signature of the JWT is wrong")]
@@ -44,7 +46,7 @@ pub enum JwtProblem {
     Expired,
     #[error("the JWT is not valid yet: check the clocks")]
     Early,
-    #[error("the JWT lacks the subject_claim of its issuer; an email that is marked as unverified does not count")]
+    #[error("the subject_claim of the JWT is missing, longer than 256 bytes, or an email that is not verified")]
     NoSubject,
     #[error("no binding of its issuer gives the JWT a role or a rule")]
     NoBinding,

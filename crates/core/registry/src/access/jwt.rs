@@ -151,6 +151,9 @@ impl Jwt {
                 .unwrap_or(problem);
             result.is_ok()
         });
+        if !signers.is_empty() {
+            problem = JwtProblem::AuthMethod;
+        }
         let block_at = |it: &&StoredIssuer| Some(Block::new(it.name.clone(), &it.issuer.subject(&claims).ok()?));
         let blocks = signers.iter().filter_map(block_at).collect();
         for stored in signers

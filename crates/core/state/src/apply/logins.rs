@@ -119,6 +119,7 @@ fn block_subject(state: &mut State, block: &Block) -> Result<bool, Rejection> {
             "a cluster has at most {BLOCKS_MAX} blocked subjects: unblock those that their issuers have removed"
         )));
     }
+    remove_tokens(state, |token| block.covers(&token.identity));
     state.record_narrowed_access();
     Ok(state.put_login_object(LoginObject::Block(block.clone())))
 }

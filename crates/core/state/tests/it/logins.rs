@@ -101,19 +101,22 @@ fn keys_outlast_a_failed_fetch_and_new_bindings_but_not_another_url() {
 }
 
 #[test]
-fn block_covers_all_spellings_and_outlasts_its_issuer() {
+fn block_deletes_the_tokens_of_all_spellings_and_outlasts_its_issuer() {
     let mut node = node();
-    let Sender::Jwt(identity) = sender(1, "read */*") else {
-        unreachable!()
-    };
+    let hash = TokenHash::new([1; 32]);
+    node.apply(&set_issuer(&[("consul_login", json!(true))]));
+    node.apply_from(sender(1, "read */*"), &login(LoginCommand::LogIn(hash, 0)));
+    assert!(node.state.access().logins().token(hash).is_some());
     assert!(narrows(&mut node, &block()));
+    assert_eq!(node.state.access().logins().token(hash), None);
+    assert_eq!(snapshot_round_trip(&node.state), node.state);
     assert!(narrows(
         &mut node,
         &login(LoginCommand::DeleteIssuer("a".parse().unwrap()))
     ));
     assert!(is_refused(&node.apply_unchanged(&block())));
     node.apply(&set_issuer(&[]));
-    assert!(node.state.access().logins().is_blocked(&identity));
+    assert_eq!(node.state.access().logins().blocks().len(), 1);
 }
 
 #[test]
@@ -151,7 +154,6 @@ fn token_of_a_login_needs_consul_login_and_ends_with_it() {
         log_in(&mut node, byte, at_ms);
     }
     assert_eq!([1, 2, 3].map(|byte| exists(&node, byte)), [false, true, true]);
-    node.apply(&block());
     assert_eq!(snapshot_round_trip(&node.state), node.state);
     node.apply(&set_issuer(&[]));
     assert!(!exists(&node, 2) && !exists(&node, 3));

@@ -18,9 +18,20 @@ use crate::Error;
 const SKIPPED: &str = "they are skipped, so the programs that log in with them need an issuer or tokens of Quorate before \
                        they move: see docs/logins.md";
 
+const STALE: &str =
+    "an earlier copy has created their issuers, and Consul no longer has them: run `quorate issuer delete NAME`";
+const LOWER_CASE: &str =
+    "Consul converts their claims to lower case in names, and Quorate does not: check for capitals";
+
 impl Migration {
     pub(super) async fn logins(&self, acls: &Acls, stored: &mut Stored) -> Result<(), Error> {
         let methods = self.list("/v1/acl/auth-methods").await?;
+        let issuers = self.stored_issuers().await?;
+        for (name, issuer) in &issuers {
+            if self.knows_name(mark_of(name, issuer)) && methods.iter().all(|it| text(it, "Name") != name.as_str()) {
+                self.note(Verdict::Blocks, Subject::Logins, STALE, name.as_str(), "");
+            }
+        }
         if methods.is_empty() {
             return Ok(());
         }
@@ -29,11 +40,7 @@ impl Migration {
             roles: self.list("/v1/acl/roles").await?,
             policies: self.list("/v1/acl/policies").await?,
         };
-        let mut issuers = BTreeMap::new();
-        if let Some(target) = &self.target {
-            let listed = target.send(target.client.list_issuers()).await?;
-            issuers.extend(listed.into_iter().map(|it| (it.name, it.issuer)));
-        }
+
         for listed in &methods {
             let name = text(listed, "Name");
             let path = format!("/v1/acl/auth-method/{}", encode(name));
@@ -44,11 +51,22 @@ impl Migration {
                 Ok(login) => {
                     let (verdict, advice) = Box::pin(self.login(&login, issuers.get(&login.name), stored)).await?;
                     self.note(verdict, Subject::Logins, advice, name, "");
+                    if own_rules.iter().any(|rule| rule.to_string().contains("${")) {
+                        self.note(Verdict::Step, Subject::Logins, LOWER_CASE, name, "");
+                    }
                 }
                 Err(problem) => self.note(Verdict::Blocks, Subject::Logins, SKIPPED, name, &problem),
             }
         }
         Ok(())
+    }
+
+    async fn stored_issuers(&self) -> Result<BTreeMap<IssuerName, Issuer>, Error> {
+        let Some(target) = &self.target else {
+            return Ok(BTreeMap::new());
+        };
+        let listed = target.send(target.client.list_issuers()).await?;
+        Ok(listed.into_iter().map(|it| (it.name, it.issuer)).collect())
     }
 
     async fn list(&self, path: &str) -> Result<Vec<Value>, Error> {
@@ -75,6 +93,12 @@ impl Migration {
             }
             if !login.implied.is_empty() && !self.accepts_implied_rights() {
                 return Ok((Verdict::Blocks, IMPLIED));
+            }
+            if old.is_some() && !self.knows_name(mark(&login.issuer)) {
+                return Ok((
+                    Verdict::Blocks,
+                    "Quorate has issuers with their names that no copy has created",
+                ));
             }
             if old.is_some() && !self.options.overwrites {
                 return Ok((Verdict::Blocks, DIFFERENT));

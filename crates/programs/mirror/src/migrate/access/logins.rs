@@ -211,13 +211,13 @@ impl Variables {
 
     /// Translates a selector that joins simple conditions with `and`.
     fn conditions(&self, selector: &str) -> Result<BindingParts, String> {
-        let unsupported = || format!("its selector {selector:?} has more than ==, in and not in, joined by and");
+        let unsupported = "its selector has another form than `value.x == a`, `x [not] in value` or `a [not] in list.x`, joined by `and`";
         let mut binding = BindingParts::default();
         for condition in selector.split(" and ").map(str::trim).filter(|it| !it.is_empty()) {
-            let (variable, value, holds) = parse_condition(condition).ok_or_else(unsupported)?;
+            let (variable, value, holds) = parse_condition(condition).ok_or(unsupported)?;
             let conditions = if holds { &mut binding.when } else { &mut binding.unless };
             if conditions.insert(self.claim(&variable)?.clone(), value).is_some() {
-                return Err(format!("its selector {selector:?} has two conditions for {variable}"));
+                return Err(format!("its selector has two conditions for {variable}"));
             }
         }
         Ok(binding)
