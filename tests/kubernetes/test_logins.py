@@ -60,7 +60,9 @@ class Logins(release.Namespace):
         eventually("the issuer", lambda: self.shell(f"{admin} apply access"))
         project_token()
         pod = f"quorate {endpoints} --tls-ca-file ca.pem --token-file token"
-        self.assertIn("register default/orders", self.refused(f"{pod} register orders --id a --address 192.0.2.1 --port 80"))
+        self.assertIn(
+            "register default/orders", self.refused(f"{pod} register orders --id a --address 192.0.2.1 --port 80")
+        )
         self.spawn(f"{pod} register pay --id a --address 192.0.2.1 --port 80 --ttl 5s --keep-alive")
 
         def instances():
@@ -103,7 +105,9 @@ class Logins(release.Namespace):
 
     def spawn(self, command: str) -> subprocess.Popen:
         with (self.directory / "processes.log").open("a") as log:
-            process = subprocess.Popen(command.split(), cwd=self.directory, env=self.environment, stdout=log, stderr=log)
+            process = subprocess.Popen(
+                command.split(), cwd=self.directory, env=self.environment, stdout=log, stderr=log
+            )
         self.addCleanup(process.wait)
         self.addCleanup(process.kill)
         return process
