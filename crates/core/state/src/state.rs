@@ -1,5 +1,6 @@
 //! The replicated state, and how log entries change it.
 
+mod access;
 mod claims;
 mod cost;
 mod creators;

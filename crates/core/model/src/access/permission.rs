@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::{AnyOverrideTarget, GuardScope, NamespaceName, OverrideTarget, ServiceKey};
+use crate::{AnyOverrideTarget, GuardScope, NamespaceName, ServiceKey};
 
 /// The action of a request on a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -75,12 +75,7 @@ impl ClusterAction {
 // === impl Permission ===
 
 impl Permission {
-    /// The permission to change an override of an instance or a zone.
-    pub fn to_override(target: &OverrideTarget) -> Self {
-        Self::to_operate(&target.clone().into())
-    }
-
-    /// The permission to change an override of any kind.
+    /// The permission to change an override.
     pub fn to_operate(target: &AnyOverrideTarget) -> Self {
         match target.service_key() {
             Some(service) => Self::Service(ServiceAction::Operate, service),

@@ -1,3 +1,5 @@
+//! The validation of issuers, and the result of their bindings.
+
 use super::*;
 use crate::BindingParts;
 

@@ -1,3 +1,5 @@
+//! The verification of JWTs.
+
 use std::collections::BTreeMap;
 
 use quorate_certificates::JwtKey;
