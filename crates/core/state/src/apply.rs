@@ -61,6 +61,7 @@ pub(crate) type Applied = Result<(Outcome, Vec<Event>), Rejection>;
 type MutationApplied = Result<(MutationOutcome, Option<Event>), Rejection>;
 
 /// Applies `command` from a log entry of `leadership`, at the revision to which `state` has been advanced.
+#[expect(clippy::too_many_lines, reason = "one arm for each command")]
 pub(crate) fn dispatch(
     state: &mut State,
     leadership: Leadership,
