@@ -19,7 +19,7 @@ struct Layer {
     may_use: &'static [&'static str],
 }
 
-/// All crates, lowest layer first. A new crate gets a row here and a line in ADR 0001.
+/// All crates, lowest layer first. A new crate gets a row here.
 const LAYERS: &[Layer] = &[
     Layer {
         name: "model",

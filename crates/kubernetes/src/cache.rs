@@ -1,4 +1,7 @@
 //! A copy of a collection of Kubernetes objects, which knows whether it is current.
+//!
+//! The loop of lists and watches is our own: the watcher of `kube-runtime` reconnects after an idle timeout without an
+//! event, so its user cannot tell a quiet watch from a dead one.
 
 mod source;
 #[cfg(test)]

@@ -1,4 +1,8 @@
 //! The export: services of Quorate become Services with slices, or service entries of Istio.
+//!
+//! Server-side apply merges into a foreign Service without an error. So the sync creates objects, and changes only
+//! those with its labels, at the version that it has read. One loopback address makes the API server refuse a whole
+//! slice.
 
 mod backlog;
 mod entry;

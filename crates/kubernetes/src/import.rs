@@ -1,4 +1,8 @@
 //! The import: the endpoints of labelled Services become instances.
+//!
+//! With `publishNotReadyAddresses`, slices mark failing and terminating pods as `ready`, so the import reads `serving`
+//! and `terminating`. Kubernetes abandons the slices of a Service that loses its selector, so each pod has to exist
+//! too.
 
 mod instances;
 mod job;

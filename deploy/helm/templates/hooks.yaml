@@ -2,6 +2,10 @@
 {{- /*
 Helm repeats stored hooks in a rollback, and other tools run them at each deployment or as ordinary Jobs. So the Jobs
 read the current numbers from ConfigMaps when they run. They need no quorum unless the cluster is new or shrinks.
+
+Nodes without data must create a cluster at first, and never after the loss of all volumes. So a Job records the cluster
+in a ConfigMap that no manifest contains: a rendered one would be reset or pruned. A shrink demotes first, and removes
+only members that have stopped, because a removed member would join again as a voter just before its pod ends.
 */ -}}
 
 {{- /* Argo CD runs this Job before the first deployment too, so it requires no other object. */ -}}

@@ -2,7 +2,11 @@
 //!
 //! A round costs each member messages, wake-ups and a sync, however many commands it contains. So commands wait while
 //! the previous round is in flight: the busier the members are, the longer a round takes, and the more commands share
-//! the next one. A command that arrives alone does not wait. See docs/adr/0033-rounds.md.
+//! the next one. A command that arrives alone does not wait.
+//!
+//! Commands wait only for a limited time, so rounds overlap if the disk or the network is slow. A large round is
+//! followed by a pause, so that its writers can join the next one. The commit index waits for the next round if
+//! commands are waiting; otherwise it is sent at once, because the watchers at followers wait for it.
 
 use std::{
     pin::pin,

@@ -1,4 +1,8 @@
 //! A shared pointer that keeps builds fast.
+//!
+//! The future of an `async fn` is checked for `Send` in each crate that awaits it, and each check visits all types
+//! behind the handles that it holds. So the large handles are trait objects, and large futures are boxed at the borders
+//! of crates.
 
 use std::{borrow::Borrow, fmt, ops::Deref, sync::Arc};
 

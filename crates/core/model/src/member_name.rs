@@ -1,4 +1,8 @@
 //! Names of members, and their use in commands and messages.
+//!
+//! Ids follow the order of joins, so the host `node-3` can be member 2. The membership has the names, so that every
+//! member knows those of dead members. They need not be unique: a replacement usually has the name of its predecessor.
+//! The APIs take only ids, which are never reused, so that a repeated request cannot reach a successor.
 
 use std::{collections::BTreeMap, fmt, str::FromStr};
 

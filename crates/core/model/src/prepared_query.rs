@@ -1,4 +1,9 @@
-//! Prepared queries, as far as the state machine and the permissions need them. See docs/adr/0052-prepared-queries.md.
+//! Prepared queries, as far as the state machine and the permissions need them.
+//!
+//! The state stores the definition as text, so that no result of an entry depends on a library for JSON or regular
+//! expressions. A query directs traffic, so the rules for `default/NAME` apply to its name, and a template needs a rule
+//! for its whole prefix. Choosing an id needs a rule for `default/*`, because an id precedes all names. A query has no
+//! token: it runs with the permissions of its caller.
 
 use std::{fmt, str::FromStr};
 

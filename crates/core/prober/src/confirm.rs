@@ -1,4 +1,23 @@
 //! Other members confirm a probe that gets no response, because the fault may be in the network of this member.
+//!
+//! The quorum does not reveal such a fault. Three probing members by default would triple the probes of healthy
+//! instances, and taking the member out of the assignment fails if each member lacks another network.
+//!
+//! - Timeouts, failed lookups and handshakes, and refused or broken connections need a confirmation: firewalls send
+//!   resets too. A response with a failure is final, and so is an address that the policy refuses.
+//! - The assigned member asks the next two members in the ranking of the check at the same time; the three are a
+//!   majority of five. The next one replaces a member that is down or refuses the address. The first response of the
+//!   instance is the result. Without one within the timeout and 1 s, the first failure counts.
+//! - A request names a check, and no address. The other member applies its own state and policy, and refuses loopback
+//!   and link-local addresses, at which another program could respond on its host.
+//! - Later probes go to the member that got the response, the *substitute*, until a retry of the assigned member gets
+//!   one. The assigned member still counts and reports, so nothing is stored.
+//! - An instance that loses connections itself gets no further attempts. The evidence is two outages within 32 probes
+//!   in which no member got a response. A check that is critical after one failure is exempt: two restarts look the
+//!   same.
+//! - A check with several probing members is not confirmed: each vote stays that of one member.
+//!
+//! So an instance passes if one of three members reaches it, and a silent one becomes critical one timeout later.
 
 use std::{pin::pin, time::Duration};
 

@@ -1,4 +1,7 @@
 //! Slots: limits on the concurrent probes of each duration class.
+//!
+//! A class shares its limit with the slower ones, so that targets which never respond leave half of the slots to the
+//! rest. A name lookup cannot be aborted, and keeps its slot until it ends.
 
 use std::time::Duration;
 

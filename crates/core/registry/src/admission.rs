@@ -1,7 +1,12 @@
 //! Admission of writes: one fair queue for the writes in flight, and checks before a command is proposed.
 //!
 //! Every write waits for all earlier log entries. So a member limits the cost of its writes in flight, and serves its
-//! callers in turn. See docs/adr/0060-cost-of-writes.md.
+//! callers in turn.
+//!
+//! Neither the number nor the length of commands tells their cost: an override of 100 bytes can change 10,000
+//! instances. An ordinary write is refused after a short wait, so that its client can use another member; a costlier
+//! one waits until its deadline. Probe results and lapses do not wait here, because a dead instance gets traffic
+//! meanwhile: one entry of each is in flight instead.
 
 use std::{fmt::Display, sync::Arc};
 

@@ -1,4 +1,7 @@
 //! Collects the messages of concurrent senders.
+//!
+//! tokio runs a task that was just woken before older ready ones, so the first message would be sent alone. The setting
+//! against that needs `tokio_unstable`, which `cargo install` does not set.
 
 use tokio::{sync::mpsc, task::yield_now};
 

@@ -1,4 +1,9 @@
 //! Counts which callers look up which services, in the memory of this member.
+//!
+//! Log entries would turn reads into writes. So a restart erases the records, and output says "no lookups since", never
+//! "unused". The member that responds merges the records of all members, in pages that are ordered by a hash of the
+//! caller, so that a merge needs no state between pages. Missing services have a small table of their own, so that
+//! invented names displace no real caller.
 
 pub(crate) mod caller_list;
 pub(crate) mod counting;

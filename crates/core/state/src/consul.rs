@@ -1,6 +1,14 @@
 //! The commands for the keys and sessions of the Consul API, and their results.
 //!
-//! They use the keys of the default namespace, and strict leases. See docs/adr/0039-consul-keys.md.
+//! They use the keys of the default namespace, and strict leases.
+//!
+//! In a transaction of Consul, each operation sees the earlier ones, and all failed ones are reported. A translation to
+//! native transactions would need a read before each write, so a list of *verbs* is a command of its own.
+//!
+//! A session is a strict lease that lapses after twice its TTL, or never. Any end removes it at once, because the
+//! clients of Consul rely on the lock delay. After each entry, the state machine judges the sessions that depend on the
+//! changed instances, so no way of failing a check can miss them. Locks of sessions are advisory in all APIs, and
+//! native locks are binding in all.
 
 mod session;
 mod verbs;

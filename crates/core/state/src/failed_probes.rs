@@ -1,7 +1,20 @@
 //! Records of probes that have been critical, and have not passed since.
 //!
 //! A healthy initial result does not apply to them, or an instance in a crash loop would get traffic at each start.
-//! See docs/adr/0059-failed-probes.md.
+//!
+//! Ignoring all initial results would break the programs that resolve an instance right after its registration.
+//!
+//! | Record | Matches | Ends |
+//! |---|---|---|
+//! | instance | any probe of that instance id in that service | when the last of its probes becomes healthy |
+//! | check | the probe with that name of that instance | when that probe becomes healthy |
+//! | request | the same request to the same address and port, in that namespace and team | when such a probe becomes healthy |
+//!
+//! - A team consists of the services that the same roles may register, so no team can delay the instances of another.
+//! - Records need no time limit: the probe runs every second, so an outdated record costs about a second.
+//! - A probe with a withheld result becomes critical when it would have without the record. Nomad restarts a starting
+//!   task if the check fails sooner, and accepts a broken deployment if it fails later.
+//! - At the limit, the token with the most records loses its oldest one.
 
 use imbl::{OrdMap, OrdSet};
 use quorate_model::{CheckName, InstanceKey, Revision, TokenId};

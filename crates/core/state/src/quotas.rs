@@ -1,4 +1,13 @@
-//! Quotas: limits for the instances and keys that match a pattern. See docs/adr/0050-quotas.md.
+//! Quotas: limits for the instances and keys that match a pattern.
+//!
+//! Quotas go by name: namespaces do not separate the teams of the Consul and Eureka APIs, and objects outlast tokens.
+//!
+//! - Only limits are stored and hashed. A snapshot lists quotas first, so that loading it rebuilds the counters.
+//! - A write of an instance near a limit is applied, measured and undone, so that no second implementation predicts its
+//!   size. That size is part of the replicated rules.
+//! - The history does not count, or a deletion would free no room.
+//! - Releases and changes of status may exceed a limit: a refusal would keep a lock held, or a failed instance in
+//!   traffic.
 
 mod index;
 mod usage;

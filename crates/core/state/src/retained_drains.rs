@@ -1,7 +1,13 @@
 //! The drains and disables of instances that the cluster has removed by itself.
 //!
 //! The process of such an instance may only be paused or cut off. When that process registers the id again, the
-//! instance gets its availability back. See docs/adr/0048-retained-drains.md.
+//! instance gets its availability back.
+//!
+//! The process cannot do that itself: an operator may have drained the instance during the outage. It is recognized by
+//! its owner and incarnation, or by the hash stored with its lease. The host name would not do: a cloud gives the name
+//! of a drained and deleted machine to a new one. Keeping the instance itself would fill the lists.
+//!
+//! Records have no time limit. At their limit, the token with the most loses the oldest one of its largest service.
 
 use std::cmp::Reverse;
 

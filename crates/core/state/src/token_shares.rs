@@ -1,4 +1,4 @@
-//! Limits that are counted by token. See docs/adr/0051-shares-of-tokens.md.
+//! Limits that are counted by token.
 //!
 //! With a limit `L`, a token may add one more object while `own + total < 2 * L`. A single token reaches `L`, a second
 //! one then `L / 2`, and a third one `L / 4`. A dozen leaking tokens would leave nothing, so each token also has a
@@ -6,6 +6,11 @@
 //!
 //! Objects without a token share one count: those of administrators and anonymous callers, and all that were created
 //! below feature level 4.
+//!
+//! The reserve is above the limit, because a cluster with one token must still reach it. Lock delays and the timers of
+//! checks are never refused, because exclusion and health depend on them: their token is refused further locks or
+//! leases instead. Loading a snapshot checks no such limit, because one wrong bound would keep all members from
+//! starting.
 
 use imbl::OrdMap;
 use quorate_model::{TokenId, limits::ORIGINS_MAX, prepared_query::QUERIES_MAX};

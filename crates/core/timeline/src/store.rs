@@ -1,6 +1,12 @@
-//! The events of one member, in files and in memory. See docs/adr/0054-timeline.md.
+//! The events of one member, in files and in memory.
 //!
 //! Only [`Store::run_writer`] and [`Store::run_reader`] use the disk, and they hold no lock meanwhile.
+//!
+//! - Files consist of checksummed frames, each for a range of revisions. A range without an intact frame is a *gap*,
+//!   whether its cause is a full queue, an installed snapshot, damage or a failing disk.
+//! - A full store evicts by max-min fairness: among teams, then among the services and the keys of each namespace, then
+//!   among names. Rewritten frames keep their ranges, so evicted events are not fetched again.
+//! - Events expire only when a newer event confirms their age, so that one wrong clock erases nothing.
 
 mod batch;
 mod codec;

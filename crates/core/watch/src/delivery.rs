@@ -1,4 +1,7 @@
 //! State snapshots that are being sent to watchers. If memory is short, unread ones are dropped.
+//!
+//! Watchers that receive the same snapshot share its instances and its first bytes. A part of the memory is reserved
+//! for clients that use little, together with all others that have the same permissions.
 
 use std::{
     collections::{BTreeMap, HashSet},

@@ -1,4 +1,7 @@
 //! The history: recent changes, by revision and by service.
+//!
+//! Large entries cannot displace the small ones from a part of the history: they lose their changes instead. The log of
+//! a topic is truncated only by its own changes, so that writes to other services make no watcher slow.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},

@@ -1,4 +1,7 @@
 //! A subscription: a topic, and the progress of its watcher.
+//!
+//! A subscription first joins its topic, then loads a view, and skips the changes that the view contains. Readers see
+//! an entry before the hub does, so the view is never older than the log of the topic.
 
 use std::sync::Arc;
 

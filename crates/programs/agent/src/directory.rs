@@ -1,4 +1,7 @@
 //! A directory of definition files, which is valid only as a whole: a broken file may have the check of any service.
+//!
+//! A change counts when two scans have seen it: notifications miss the targets of links and network file systems, and
+//! report half-written files.
 
 mod catalog;
 #[cfg(test)]

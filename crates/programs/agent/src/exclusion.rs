@@ -1,4 +1,7 @@
 //! Excludes a second agent for one directory on one host, without writing a file.
+//!
+//! Any user can bind the socket, so the second agent verifies the credentials of its peer. A file lock would also
+//! exclude other containers that mount the directory.
 
 use std::{io, path::Path, time::Duration};
 

@@ -1,4 +1,7 @@
 //! Verifies that no user but root and that of this process can change a file, or replace it.
+//!
+//! A read-only mount does not make a writable file trusted, except in a volume of Kubernetes: under the packaged unit,
+//! almost all mounts are read-only.
 
 use std::{
     fs::{self, Metadata},

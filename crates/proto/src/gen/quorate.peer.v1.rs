@@ -3009,7 +3009,7 @@ pub mod renewals_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Lease renewals, which are replicated between members without entering the log. See docs/adr/0012-leases-in-memory.md.
+    /// Lease renewals, which are replicated between members without entering the log. See docs/adr/0002-leases-off-the-log.md.
     #[derive(Debug, Clone)]
     pub struct RenewalsClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -3192,7 +3192,7 @@ pub mod renewals_server {
             request: tonic::Request<super::PullRequest>,
         ) -> std::result::Result<tonic::Response<Self::PullStream>, tonic::Status>;
     }
-    /// Lease renewals, which are replicated between members without entering the log. See docs/adr/0012-leases-in-memory.md.
+    /// Lease renewals, which are replicated between members without entering the log. See docs/adr/0002-leases-off-the-log.md.
     #[derive(Debug)]
     pub struct RenewalsServer<T> {
         inner: Arc<T>,
@@ -3741,7 +3741,7 @@ pub mod callers_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// The lookups that a member has counted. See docs/adr/0041-governance.md.
+    /// The lookups that a member has counted.
     #[derive(Debug, Clone)]
     pub struct CallersClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -3927,7 +3927,7 @@ pub mod callers_server {
             tonic::Status,
         >;
     }
-    /// The lookups that a member has counted. See docs/adr/0041-governance.md.
+    /// The lookups that a member has counted.
     #[derive(Debug)]
     pub struct CallersServer<T> {
         inner: Arc<T>,

@@ -1,6 +1,11 @@
 //! Index of the catalog: services and checks by their ids and nodes, and the last change of each topic.
 //!
 //! It follows the changes of this member's state through a queue of the watch hub.
+//!
+//! The index can be newer than the state that a request reads. So it keeps some removed rows for reads, and a write
+//! that finds a newer row runs again. A change of a whole service changes no rows. If the hub lacks the single changes
+//! of a service, the index compares that with the state in steps. A member is ready only after its index has caught up:
+//! a report has to find its check before the TTL expires.
 
 mod changes;
 mod comparison;

@@ -1,6 +1,7 @@
 //! Keys, sessions and transactions. The rules are in the state machine, and each write is one command.
 //!
-//! See docs/adr/0039-consul-keys.md.
+//! A member never repeats verbs that may be in a log: a second attempt could fail because of the first one, and report
+//! a wrong `false`. Passing failures have the status 500, because the Go client gives up a lock at any other.
 
 mod blocking;
 pub(crate) mod read;

@@ -2,6 +2,12 @@
 //!
 //! The gateway admits each request. A client's *agent* is the address that it connects from, whichever member it uses.
 //! Reads show the catalog of the registry in the shapes of Consul, and can wait for changes.
+//!
+//! - The id of an instance consists of the node and the id of the service, so that two members never create two
+//!   instances for one service. Attributes without a field are JSON in its metadata.
+//! - A TTL check is a lease: reporting the same status again renews it, and writes nothing to the log.
+//! - Reads are linearizable by default, because Consul reads at its leader, and programs expect to find a service that
+//!   another one has just registered.
 
 mod call;
 mod expiry;

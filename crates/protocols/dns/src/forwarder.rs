@@ -1,4 +1,14 @@
-//! Gets responses from another member while this member is behind (ADR 58).
+//! Gets responses from another member while this member is behind.
+//!
+//! DNS clients cannot see the age of a response. `SERVFAIL` would move only those with a second server, and makes nginx
+//! fail all requests.
+//!
+//! - The member answers from its own state if no response comes in time: the least patient clients give up after a
+//!   second.
+//! - Few queries are on their way at a time, because the log needs the same link.
+//! - Right after its start, a member holds the queries that no voter answers: its own state may be days old.
+//! - The request carries the TTLs, the datacenter and the id of the DNS token, so the other member needs no DNS
+//!   settings, and gets no secret.
 
 use std::{net::SocketAddr, time::Duration};
 

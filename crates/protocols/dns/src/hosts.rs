@@ -2,6 +2,10 @@
 //!
 //! The C library and forwarders such as dnsmasq do not follow a CNAME record into another domain. So the member looks
 //! up host names itself, in a task of its own, and caches the results. xDS uses the same cache.
+//!
+//! An alias is only the last resort, with the TTL 0, because a cached one hides the SRV records of its name. A query
+//! for A without the flag RD gets no alias: unbound sends it before a query for SRV when it minimises queries, and
+//! follows the alias even with the TTL 0.
 
 use std::{
     cell::LazyCell,

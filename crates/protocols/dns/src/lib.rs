@@ -2,6 +2,14 @@
 //!
 //! The gateway admits each query. The records of a service are encoded once, and used until it changes. There is no
 //! recursion: other names are refused.
+//!
+//! - Members read the sockets themselves: `hickory-server` has no limits for its tasks and connections.
+//! - A service without available instances exists, and so do the names above it: by RFC 8020, `NXDOMAIN` would deny all
+//!   names below.
+//! - Names match in any case, because some resolvers change the case of queries at random.
+//! - A response over TCP never has the truncation flag, because resolvers drop such a response.
+//! - Each address has a share of the UDP queries in progress. Its further queries are dropped: in the buffer of the
+//!   socket, they would delay all addresses.
 
 mod directory;
 mod forwarder;

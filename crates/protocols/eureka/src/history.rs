@@ -1,4 +1,7 @@
 //! The last change of each instance that has changed recently, and the removals of a longer time.
+//!
+//! Comparing two states would miss an instance that came and went between them. If changes are dropped at a limit, each
+//! delta repairs the cache of its client until they are no longer recent.
 
 use std::{sync::Arc, time::Duration};
 

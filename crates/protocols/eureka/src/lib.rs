@@ -3,6 +3,14 @@
 //! The gateway admits each request. A write becomes one atomic batch, and a heartbeat the renewal of a lease. Reads show
 //! all services of the default namespace, whichever API has registered them.
 //!
+//! A request for a delta has no position, and its hash only counts the instances of each status. So a cache can stay
+//! wrong, and one of 20 deltas, at random, repairs it: in JSON by a hash that cannot match. Doing that always would
+//! send a whole catalog to each client every 30 s, and the Node.js client would never update.
+//!
+//! A member that is behind returns 503, because a client replaces its cache with the response. A VIP needs the rule
+//! `register` for its name: Spring finds services by VIP, so any token could otherwise attract any traffic. Writes are
+//! exempt from the minimum of a service, because a client cannot handle the refusal of its own status.
+//!
 //! # Invariants
 //!
 //! - Responses are generated from typed fields, and never repeat a registration: one unknown field or value makes a

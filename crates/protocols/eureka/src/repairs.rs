@@ -4,6 +4,10 @@
 //! full deltas. But the client also ignores the new applications in a delta, which can hide a removed instance from the
 //! hash. A host whose cache a full delta may not repair therefore gets a refresh, when its requests succeed again.
 //! Any client of the host can take that refresh, so further refreshes follow at random.
+//!
+//! No response suits both faults of py-eureka-client 0.13.3. It still deadlocks after a failed request if its cache is
+//! empty, if the delta has a new application or lacks changes that it has missed, or if the member could not notice the
+//! failure and sends a wrong hash.
 
 use std::{collections::HashMap, hash::BuildHasher as _, mem, net::IpAddr, time::Duration};
 

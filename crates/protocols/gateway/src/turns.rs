@@ -6,6 +6,10 @@
 //!
 //! A round begins when the runtime has nothing else to do, so that no capacity is lost. A handler that waits for a disk
 //! or for another member takes nothing from the budget.
+//!
+//! Rate limits would need figures that operators do not know in advance, and would leave capacity unused. A caller is a
+//! valid token, or else an address: invalid tokens count towards the address, so that an attacker cannot be many
+//! callers. Renewals and health checks do not wait for the other requests of their caller, because leases would lapse.
 
 use std::{
     collections::{BTreeMap, HashMap},

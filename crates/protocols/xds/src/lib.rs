@@ -4,6 +4,13 @@
 //! requested names in `subscriptions`, and sends each resource whenever it differs from the one that the client has.
 //! `endpoints` builds the only resource that changes, with `hosts` and `localities`; `resources` has the constant ones.
 //!
+//! - Unavailable instances are omitted: Envoy still calls draining or unhealthy endpoints if they are the majority.
+//! - Every name exists, because gRPC waits 15 s for a missing resource.
+//! - Members resolve host names, because a cluster with DNS discovery has only one name in gRPC.
+//! - A stream that ends while its client is silent delays barriers until the client must have noticed. Versions contain
+//!   a random session id, which the client returns in its next stream, and which ends that delay at any member. The id
+//!   of the node would not do: the processes on a host often share it.
+//!
 //! # Invariants
 //!
 //! - Every valid name exists. An unknown or forbidden service has no endpoints.

@@ -6,6 +6,10 @@
 //! gRPC also retains a locality or a priority for 15 minutes after it has left the list, and keeps connecting to its old
 //! endpoints, with a growing backoff. An instance that returns at such an address is unusable until the backoff ends.
 //! So the localities for gRPC are only numbered, and a locality that is no longer needed is first sent as a spare.
+//!
+//! The C core and grpc-js skip empty localities, so their spares have a loopback address with the port 0. They also
+//! keep their empty priorities, which grpc-go would not update. The user agent selects the form. Weights of localities
+//! rule out ring hash, for which gRPC would count each weight twice.
 
 use std::{
     collections::BTreeMap,

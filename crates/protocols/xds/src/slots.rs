@@ -2,6 +2,8 @@
 //!
 //! A client connects anew to an endpoint that moves to another locality. If that locality is not new, the client
 //! meanwhile calls its previous endpoints, which may be drained, or fails its calls if these are down.
+//!
+//! The version of a response has these names, so that the next member of the client keeps them.
 
 use std::{
     collections::{BTreeMap, HashMap},

@@ -7,6 +7,11 @@
 //! [`SILENT_PEER_TIMEOUT`] for their agreement.
 //!
 //! Two nodes that list each other never both bootstrap: each would have to be the first of the same set.
+//!
+//! A name for all nodes gains its addresses one by one, so a node cannot tell whether it has seen all of them.
+//! Therefore each entry of `peers` must lead to a node of its own, unless `expect` states their number. A node that has
+//! seen a cluster never bootstraps another. Members outside `peers` reveal themselves by their calls, so a node listens
+//! for a while before it agrees.
 
 mod round;
 

@@ -1,6 +1,10 @@
 //! Stops a member that was removed from its cluster.
 //!
 //! With `rejoin`, its process stays idle: a supervisor that restarts every process would otherwise undo the removal.
+//!
+//! A member that learns of its removal before it was ever ready has had its restart, and joins at once. Its data is set
+//! aside within the data directory, which may be a mount point. Damaged data never is: a failing disk needs an
+//! operator.
 
 use std::time::Duration;
 

@@ -6,6 +6,10 @@
 //! Two kinds of certificates exist. The certificate of a *listener for clients* is valid for the names or addresses at
 //! which clients connect. A *peer certificate* is valid for [`PEER_NAME`]: members authenticate each other by their
 //! certificate authority and this name, because their addresses change.
+//!
+//! The first byte of a connection tells TLS from plain text, so a running cluster changes to TLS on the same ports.
+//! While the mode is `optional`, an attacker between two members can force plain text. Certificates of clients grant no
+//! permissions, so that tokens are the one place to revoke them.
 
 #![expect(
     clippy::wildcard_enum_match_arm,

@@ -1,4 +1,7 @@
 //! A sick leader hands over to a voter that can do the work, and no transfer of leadership stays unfinished.
+//!
+//! If the transfer fails, the leader stops its pings, so that the others hold an early election. If that fails too, it
+//! enters the next term without a vote, because openraft never ends a transfer.
 
 use std::time::Duration;
 

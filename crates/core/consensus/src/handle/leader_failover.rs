@@ -4,6 +4,10 @@
 //! link. But the operating system closes the connections of a process that has ended, and refuses new ones; and pings
 //! wait for nothing. A member that observes either failure grants its vote to other candidates from then on, and starts
 //! a pre-vote. See docs/adr/0016-fast-leader-failover.md.
+//!
+//! Raft would let a member that has released its leader accept any candidate for as long as that leader leads. So a
+//! later raft message of the leader undoes the release. A follower counts silence in steps of one interval, so that its
+//! own pauses do not count.
 
 use std::{io, time::Duration};
 

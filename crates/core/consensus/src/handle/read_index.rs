@@ -1,8 +1,17 @@
 //! The read index: the log index that a linearizable read has to wait for, confirmed by a quorum.
 //!
 //! A follower includes its vote and last log index in the request, which is the information that a heartbeat would
-//! return. If the leader and that follower are a quorum, no other member is contacted (see
-//! docs/adr/0018-read-index-confirmed-by-the-follower.md).
+//! return. If the leader and that follower are a quorum, no other member is contacted.
+//!
+//! That is safe, because a later leader needs the votes of a quorum, and every quorum contains one of the two members:
+//!
+//! - The follower reads its vote after the start of the read, from raft and not from its metrics, which lag behind.
+//! - The leader compares it with its own vote when the request arrives, which is later.
+//! - So no later leader was elected when the request was sent. This leader knows all earlier commits once it has
+//!   committed an entry of its own term.
+//!
+//! A member that has lost entries may also have lost its vote. So its log must not end before the position that it has
+//! acknowledged. No clock is involved, but openraft has to change its vote in memory before it responds to a candidate.
 
 use std::time::Duration;
 

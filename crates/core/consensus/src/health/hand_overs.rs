@@ -1,4 +1,8 @@
 //! Decides when a leader hands over to its successor, so that leadership does not flap.
+//!
+//! A hand-over has helped if no voter is better than the new leader for 20 s. Otherwise the pause before the next one
+//! doubles, from 3 s for broken links, and from 90 s for other faults. A leader that an operator has chosen stays while
+//! it commits and gets no worse.
 
 use std::time::Duration;
 

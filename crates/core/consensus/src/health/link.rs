@@ -1,4 +1,13 @@
 //! The state of the link to one peer, from the results of its tests.
+//!
+//! | Test | Interval | Result |
+//! |---|---|---|
+//! | short | 250 ms | *Down* after 1.5 s without a response. *Lossy* if 5 of 40 responses show the delay of a retransmission. |
+//! | 9 KiB each way | 2 s | *Loses large packets* after two failures during which short tests passed. |
+//! | a new connection | 3 s | *Only established connections work* after three such failures. An election cannot use the link. |
+//!
+//! On a lossy link, and between starved processes, tests have to fail three times as long. A response is not late if
+//! the delays of the timers in both processes explain it, so that load is not taken for loss.
 
 use std::{collections::VecDeque, time::Duration};
 

@@ -1,4 +1,17 @@
 //! Chooses the voter that should lead instead of the leader. All functions are pure.
+//!
+//! A successor is clearly better in one of these respects, and not worse in an earlier one:
+//!
+//! | The leader | The successor |
+//! |---|---|
+//! | has no working links to a majority | has them |
+//! | commits nothing, beyond the time that the disks need | has a majority without the leader |
+//! | needs lossy links for a majority | has a majority without loss |
+//! | works with fewer voters | has links without loss to more |
+//! | is short of disk space | has space, and links without loss to as many voters |
+//!
+//! Except in the first row, it has the committed entries. A slow disk is no reason: the followers commit without the
+//! disk of the leader, while an election would block that member for several syncs.
 
 use std::{cmp::Reverse, fmt};
 

@@ -7,6 +7,10 @@
 //! until the membership contains its new address.
 //!
 //! A wrong process is never dialed intentionally, and rejects all calls in any case: see [`super::identity`].
+//!
+//! openraft advises against new addresses for a member, because a process of another cluster could take its place. That
+//! cannot happen here, so no log has to be edited. The leader records all moved members in one entry, so that two can
+//! swap their addresses. If two processes respond with the data of one member, neither is used.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -5,7 +5,7 @@
 //! Renewals are not written to the log. A member that receives renewals from clients sends them to the leader in
 //! batches. The leader stores them in its table, replicates them to all members, and responds when a majority of the
 //! voters has stored them too. So any majority knows every acknowledged renewal, and a new leader queries one before it
-//! lets any lease lapse. See docs/adr/0012-leases-in-memory.md.
+//! lets any lease lapse. See docs/adr/0002-leases-off-the-log.md.
 //!
 //! # Invariants
 //! - A lease never lapses within its TTL after the client sent a renewal that was acknowledged.

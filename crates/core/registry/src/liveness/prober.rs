@@ -2,6 +2,10 @@
 //!
 //! The leader maintains the assignment, which is the set of members that run checks. Each member derives its target
 //! list from the state, runs its probes in `quorate-prober`, and reports changed results through the log.
+//!
+//! Rendezvous hashing assigns each check, so a member that leaves moves only its own checks. A report names the
+//! revision of the assignment, the member and the generation of the instance, and has no effect if one of them is
+//! outdated. So neither a previous prober nor a restart of the instance causes a race.
 
 mod assignment;
 mod confirmation;

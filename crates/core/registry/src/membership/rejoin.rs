@@ -1,4 +1,8 @@
 //! Join requests with `rejoin`: the node replaces the member that has its peer address, and has lost its data.
+//!
+//! An orchestrator restarts each process with the same configuration, and cannot add `--replace` for one start. The
+//! rules are those of `--replace`: a new id, a quorum of the others, and one joint change. The setting is off by
+//! default, because any node with the address of a silent member replaces it.
 
 use quorate_consensus::{JoinError, Member, MembershipChange, TargetRole};
 use quorate_model::MemberId;

@@ -1,6 +1,16 @@
-//! Exchanges failed voters for spares. See docs/adr/0055-spares.md.
+//! Exchanges failed voters for spares.
 //!
 //! The task runs on every member, so that a new leader knows the earlier exchanges. It acts on the leader only.
+//!
+//! An exchange is one joint change in which two members swap their target roles. It removes no member, so it never
+//! lowers the quorum, and the next leader always finishes it.
+//!
+//! - A voter that is silent or short of disk space for `replace_after` is exchanged for a ready spare: a reliable one
+//!   if possible, and among those the best for the spread over the zones.
+//! - A healthy voter is exchanged only if its zone has half of the votes or more, and the spread becomes more even.
+//! - A spare that has lost its vote twice within 24 hours is unreliable, so a failing member gets it back once a day.
+//! - The spare first has to store a test entry, because heartbeats touch no disk.
+//! - Each leader counts anew, so elections at shorter intervals than `replace_after` prevent an exchange.
 
 mod decision;
 mod history;

@@ -1,5 +1,8 @@
 //! Rules for the deadlines of checks: a check that is not reported within its TTL becomes critical, and one that stays
 //! critical removes its instance. Neither happens under a guard.
+//!
+//! The TTL of a check is a lease without instances, a *timer*: a deadline in log time would need an entry for each
+//! report. Each logged report replaces the timer, so a successful renewal proves that the result is still the same.
 
 use quorate_model::{
     CheckName, CheckOptions, CheckOutput, CheckState, Checks, Health, Incarnation, Instance, InstanceKey, InstanceSpec,

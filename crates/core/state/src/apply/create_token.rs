@@ -1,4 +1,7 @@
 //! `CreateToken` and `ImportToken`: store a token.
+//!
+//! An imported secret contains no id, so it is found by its hash. Its id is random: the readers of lists and logs could
+//! test guesses against a derived one. A secret has one token, so that a revocation is complete.
 
 use quorate_model::Token;
 

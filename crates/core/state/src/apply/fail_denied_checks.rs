@@ -1,4 +1,17 @@
 //! `FailDeniedChecks`: makes the reported checks of a lease critical while it is lapsed.
+//!
+//! A guard keeps lapsed instances with their last results. That is right in a partition, and wrong if the token of the
+//! holder is refused. Renewals are not in the log, so only the holder can tell the two apart, with `ReportDenial`.
+//!
+//! - The request needs no token. Its proof is a random secret, whose SHA-256 hash is the incarnation of the lease, or
+//!   is stored with it. No response contains a stored hash.
+//! - It names no lease, because an agent that starts with a refused token cannot learn its id.
+//! - The checks are critical until the revival, for which a token has to be allowed to use the lease.
+//! - A holder that stops marks its lease as *abandoned*: the checks fail at the lapse, and no guard keeps the
+//!   instances.
+//!
+//! Hashes have 53 bits, and readers see incarnations. So the secret takes no traffic from a live lease: at most, it
+//! removes the protection of guards.
 
 use quorate_model::{LeaseId, LogTime, Revision};
 

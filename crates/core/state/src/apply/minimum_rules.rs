@@ -1,6 +1,9 @@
 //! The minimum of available instances: rejects drains, disables and overrides that would leave too few.
 //!
 //! Only a change that lowers the number is rejected. An unavailable instance can therefore always be taken out.
+//!
+//! A check in a client would let two simultaneous drains both take the last spare instance. The drain of a process
+//! itself is never refused: it stops anyway.
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -1,4 +1,7 @@
 //! `WriteCopies`: creates, replaces and removes the copies of an origin. The cluster manages their leases.
+//!
+//! The state machine manages the leases of copies, so a mirror has no state of its own, and a restart writes no copy. A
+//! write names the process that holds the claim of its origin, and those of a replaced process are rejected.
 
 use quorate_model::{
     Availability, Incarnation, Instance, InstanceKey, InstanceParts, InstanceSpec, Lease, LeaseId, LeaseKind, LeaseTtl,

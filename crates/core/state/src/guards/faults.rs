@@ -1,5 +1,15 @@
 //! The faults to which an automatic guard is confined. Each one starts and ends by itself, so that the lapses of one
 //! team neither start nor prolong the protection of another.
+//!
+//! Tokens with the same roles are a team, also after their revocation, and so are all leases without a token. The guard
+//! of a zone, a namespace or the cluster protects these leases and TTL checks:
+//!
+//! - All of a team that meets the trigger by itself.
+//! - Those of any team that were silent when the scope met the trigger, as in a partition, until fewer than 5 are
+//!   lapsed. The later lapses of a protected team count for this trigger only if they more than double from one TTL to
+//!   the next.
+//!
+//! The guard of an operator protects the whole scope, and so does that of a scope without tokens.
 
 use std::{collections::BTreeSet, sync::Arc};
 

@@ -1,4 +1,7 @@
 //! The history of keys: how a change adds to it, and what it tells about earlier revisions.
+//!
+//! Versions are dropped in the order in which they were replaced, not written. Otherwise a full history would drop a
+//! value of last year at the moment at which a mistake overwrites it.
 
 use std::{cmp::Ordering, iter, ops::Bound, sync::Arc};
 

@@ -1,5 +1,9 @@
 //! The last change in a scope, which the Consul API returns as its index. It is the same on all members, and never
 //! decreases.
+//!
+//! Ephemeral keys leave no deletion, so those of the default namespace leave a *mark*. A floor replaces forgotten marks
+//! and deletions. It rises in large steps, because each rise is a change for all clients of older prefixes. A prefix
+//! without keys has the index of the folder around it, because Spring relies on other writes to end its queries.
 
 use quorate_model::{
     NamespaceName, Revision,

@@ -1,4 +1,8 @@
 //! What a rollback does with a key, and which writes it can undo.
+//!
+//! A deleted key is remembered with the revision of its first version. So a rollback can tell a key that did not exist
+//! from a version that is gone, and never deletes a key for lack of history. Each step plans all remaining changes, and
+//! makes those first that free space, so that no later step exceeds a limit.
 
 use std::sync::Arc;
 

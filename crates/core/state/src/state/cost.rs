@@ -1,7 +1,9 @@
 //! Estimates the cost of a command.
 //!
-//! Only the admission of writes uses estimates, so they can change without a feature level. See
-//! docs/adr/0060-cost-of-writes.md.
+//! Only the admission of writes uses estimates, so they can change without a feature level.
+//!
+//! The unit is an ordinary write. Commands in flight can fill a service or a prefix that the view shows as empty, so a
+//! command that does not name its objects has a fixed minimum.
 
 use quorate_model::{LeaseId, keys::TransactionParts};
 

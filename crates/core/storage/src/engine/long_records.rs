@@ -1,8 +1,12 @@
-//! Stores records that are too long for an engine in files of their own. See docs/adr/0036-long-records.md.
+//! Stores records that are too long for an engine in files of their own.
 //!
 //! The engine stores a *reference* in place of such a record. The file is durable before the engine receives the
 //! reference, and is deleted after the removal of the reference is durable. So a crash leaves the whole record, or none
 //! and perhaps a file without a reference.
+//!
+//! A transaction on keys has to be one entry, or the state machine would need staged state. sled never syncs the files
+//! of values above 123 KiB, and rewrites whole pages of smaller pieces. A long record costs two more syncs, which delay
+//! the entries behind it.
 
 use std::{
     collections::BTreeSet,

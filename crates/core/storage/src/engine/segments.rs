@@ -3,6 +3,11 @@
 //! Every write appends one frame to the last segment, and a sync is one fdatasync of that file. An index of the records
 //! is kept in memory, and rebuilt from all segments when the log is opened.
 //!
+//! A raft log only appends, and deletes at both ends. A tree such as sled rewrites pages for that, and wakes a pool of
+//! threads for each flush; redb and fjall are trees too. A segment is allocated in advance, so that a sync writes no
+//! metadata. Before they are read at a start, the files are synced and dropped from the page cache, because after a
+//! failed fsync the cache has data that the disk lacks.
+//!
 //! # Invariants
 //! * A segment gets its final name only when its beginning is durable: a frame with the end of the previous segment,
 //!   and all slots. So older segments are needed for their records only.

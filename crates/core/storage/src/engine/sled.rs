@@ -3,6 +3,15 @@
 //! `flush` of sled 0.34 never calls fsync, so a write is durable only after `flush` **and** an fdatasync of `db`
 //! through a file handle of our own. That suffices under the limits of [`LogStore`], with segments of 8 MiB, without
 //! blobs, and with `conf` and the directories synced after every open.
+//!
+//! - No segment may be reused before its replacement is durable, which is why units are small and segments large.
+//! - Purges and truncations are done in synced chunks. The purge mark is durable before entries are deleted, and
+//!   truncation starts at the highest key.
+//! - A kill during an open leaves files that damage the next one, so they are removed first.
+//! - When sled has extended its file, it is padded with zeros, so that most syncs write no metadata.
+//! - Records are inserted one by one: a batch costs sled another write, and the log needs no atomic batches.
+//! - The page cache is small, because the end of the log is cached above the engine.
+//! - Each flush wakes all threads of sled. Blocking some of them saves time, but sled can then deadlock.
 
 mod pack;
 

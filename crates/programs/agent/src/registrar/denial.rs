@@ -1,5 +1,9 @@
 //! Reports that the token is denied. The cluster cannot tell the resulting lapse from a partition, so a guard would
 //! keep the instances with their last results.
+//!
+//! Any token may renew a lease, so the agent abandons one that its token may no longer use, and moves the permitted
+//! instances to another. Its secret is separate from its identity, because it must get its leases even without the
+//! secret.
 
 use std::ops::Range;
 use std::time::Duration;

@@ -1,4 +1,8 @@
 //! Translates the tokens of Consul into roles that allow the same keys and services. It does no I/O.
+//!
+//! The rules of Consul can deny, while ours only add up. So the policies and identities of a token are merged first,
+//! and a rule that allows less than its enclosing prefix skips the token. The name of a role contains the hash of its
+//! rules, so that a repeated copy never widens a role that another token has.
 
 mod entities;
 mod grants;

@@ -1,4 +1,7 @@
 //! Delays routine renewals, so that the number of messages between members does not grow with the number of clients.
+//!
+//! The intervals follow the wall clock, so that the leader replicates the batches of all members together. Unary calls
+//! never wait: their callers may renew one lease after the other.
 
 use std::time::Duration;
 

@@ -1,4 +1,11 @@
 //! The steps of a new leader before it lets leases lapse: it queries the renewals that a majority has stored.
+//!
+//! A table is *complete* from when a leader with all renewals has sent it everything until its process ends. It names
+//! the last membership for which that was confirmed, so that a change of the voters cannot hide a renewal.
+//!
+//! Without a majority of complete tables, every lease gets a full TTL, which the status counts as `resets`.
+//! Registrations also get a grace as long as the outage, up to 150 s, because gRPC backs off for up to 120 s with a
+//! jitter of 20 %. Locks and restored clusters get none.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,4 +1,9 @@
 //! Replicates renewals to all members while this one leads, and tracks how much each has stored.
+//!
+//! One request is in flight for each member, which preserves the order; a failed one is repeated. Messages carry ages,
+//! because the clocks of members cannot be compared. A member rejects the messages of leaders before the latest one
+//! that has sent to it or queried it. So a majority that stores a renewal also confirms that no later leader has
+//! queried it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

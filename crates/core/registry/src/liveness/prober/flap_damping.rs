@@ -1,7 +1,9 @@
 //! Withholds the recoveries of checks that keep changing whole services or nodes.
 //!
 //! One result can cause a failover or another scale of 10,000 weights, and a check can flap each second. Failures are
-//! never withheld. The prober repeats a withheld recovery after a later probe. See docs/adr/0060-cost-of-writes.md.
+//! never withheld. The prober repeats a withheld recovery after a later probe.
+//!
+//! A check that can remove its instance never waits, because its time until the removal would not start again.
 
 use std::{collections::HashMap, time::Duration};
 

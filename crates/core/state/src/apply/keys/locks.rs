@@ -1,4 +1,7 @@
 //! The rules of locks and of their strict leases. See docs/adr/0035-locks.md.
+//!
+//! Breaking a lock ends its whole lease, because a holder learns of its loss only by a refused renewal. So it needs
+//! `key-write` for all keys of the lease, and a lease acquires only keys that its creator may write.
 
 use quorate_model::{
     Lease, LeaseId, LeaseKind, Revision, Sequence,
