@@ -9,6 +9,8 @@ use std::{
 use quorate_tests::{Cluster, Finished, Process, READY_WITHIN, certificates::JwtKey, ensure, eventually, run};
 use serde_json::{Value, json};
 
+use crate::consul;
+
 /// A member that enforces access, and the files of its users.
 struct Site {
     cluster: Cluster,
@@ -18,7 +20,7 @@ struct Site {
 impl Site {
     async fn start() -> Self {
         let site = Self {
-            cluster: Cluster::start(1).await,
+            cluster: consul::start(1, "").await,
             key: JwtKey::new("1"),
         };
         let out = format!("--out={}", site.path("admin").display());
@@ -60,7 +62,8 @@ impl Site {
     async fn trust(&self, keys: &[&JwtKey]) {
         let bindings = r#"[{ rules = ["register default/${sub}", "key-read default/*"] }]"#;
         let keys: Value = keys.iter().map(|key| key.jwk().to_string()).collect();
-        let issuer = format!("[issuers.pods]\naudience = 'quorate'\nkeys = {keys}\nbindings = {bindings}");
+        let issuer =
+            format!("[issuers.pods]\naudience = 'quorate'\nconsul_login = true\nkeys = {keys}\nbindings = {bindings}");
         self.write("access/pods.toml", &format!("source = 'platform'\n{issuer}"));
         self.ok("admin", "apply @access").await;
     }
@@ -125,6 +128,33 @@ async fn watch_of_keys_outlasts_its_jwt_if_the_file_has_the_next_one() {
     site.trust(&[&next]).await;
     shows("second").await;
     assert_eq!(watch.exit_status(), None);
+}
+
+#[tokio::test]
+async fn token_of_a_consul_login_has_the_rules_of_its_jwt_until_its_logout() {
+    let site = Site::start().await;
+    site.trust_pods().await;
+    site.issue("pay", 3_600);
+    let api = consul::api(&site.cluster, 1);
+    let log_in = async |jwt: &str| {
+        let request = json!({"AuthMethod": "pods", "BearerToken": jwt});
+        api.send("POST", "/v1/acl/login", request.to_string()).await
+    };
+    let forged = JwtKey::new("1").sign(&json!({"aud": "quorate", "sub": "pay", "exp": u32::MAX}));
+    assert_eq!(log_in(&forged).await.status, 403);
+
+    let token = log_in(&fs::read_to_string(site.path("pay")).unwrap()).await.ok();
+    let pay = api.with("x-consul-token", token["SecretID"].as_str().unwrap());
+    assert_eq!(
+        pay.get("/v1/acl/token/self").await.ok()["AccessorID"],
+        token["AccessorID"]
+    );
+    let register = async |name: &str| consul::put(&pay, "/v1/agent/service/register", json!({"Name": name})).await;
+    assert_eq!(register("pay").await.0, 200);
+    assert_eq!(register("orders").await.0, 403);
+
+    pay.send("POST", "/v1/acl/logout", "").await.ok();
+    assert_eq!(register("pay").await.0, 403);
 }
 
 #[tokio::test]
