@@ -153,7 +153,7 @@ impl Issuer {
             roles.extend(binding.roles_for(claims));
             own_rules.extend(binding.rules_for(claims));
         }
-        // Some issuers, such as those of public CI services, give a valid JWT to everybody.
+        // Some issuers, such as those of public CI services, give a valid JWT to any user.
         if roles.is_empty() && own_rules.is_empty() {
             return Err(JwtProblem::NoBinding);
         }

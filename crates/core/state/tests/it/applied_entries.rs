@@ -33,7 +33,8 @@ fn address_and_fan_out_have_fixed_bytes_that_limits_do_not_count() {
         address,
         fan_out_max,
     };
-    let (rules, sender) = (Some(Revision::new(9)), Some(7));
+    let rules = Some(Revision::new(9));
+    let sender = Some(7);
     let (v4, v6, max) = ("10.0.0.3".parse().ok(), "2001:db8::1".parse().ok(), Some(FanOut(77)));
     let bytes = encode(access((rules, sender), (v4, None)));
     assert_eq!(bytes[HEADER_LEN..][..10], [1, 9, 1, 0, 7, 1, 10, 0, 0, 3]);

@@ -38,7 +38,7 @@ struct RingVerifier {
     key: DecodingKey,
 }
 
-/// Shared secrets are not supported: everybody who can verify a JWT with one can also forge it.
+/// Shared secrets are not supported: a secret that verifies JWTs can also sign them.
 pub(super) fn is_supported(algorithm: Algorithm) -> bool {
     algorithm.family() != AlgorithmFamily::Hmac
 }
