@@ -1,4 +1,4 @@
-# docs/kubernetes.md explains the procedures. Each `…Secret` names an existing Secret.
+# docs/operate/kubernetes.md explains the procedures. Each `…Secret` names an existing Secret.
 # An empty section has its defaults, but null removes those of `resources`, `toolResources` and `podSecurityContext`.
 # The chart ignores `global`, and `enabled`, which is for the `condition` of a parent.
 
@@ -16,7 +16,7 @@ image:
   # Names of Secrets.
   pullSecrets: []
 
-# Keys of docs/configuration.md, such as `log_format: json`. A change restarts the members one at a time.
+# Keys of docs/reference/configuration.md, such as `log_format: json`. A change restarts the members one at a time.
 settings: {}
 
 # "[::]" if pods have only IPv6 addresses.
@@ -58,7 +58,7 @@ access:
   # Allows adminSecret without tls.peerSecret, because only members can reach port 7400.
   peerNetworkIsPrivate: false
 
-# Pods use the projected tokens of their service accounts, with the audience `quorate`: see docs/logins.md.
+# Pods use the projected tokens of their service accounts, with the audience `quorate`: see docs/guides/logins.md.
 # Turning this off leaves the issuer: run `quorate issuer delete kubernetes`.
 logins:
   enabled: false
@@ -119,7 +119,7 @@ backup:
   # A claim to use instead of a new one.
   existingClaim: ""
 
-# A pod that syncs services between Kubernetes and Quorate: see docs/kubernetes-sync.md.
+# A pod that syncs services between Kubernetes and Quorate: see docs/operate/kubernetes-sync.md.
 sync:
   enabled: false
   # The name of this Kubernetes cluster in Quorate. Each cluster needs its own.
@@ -150,7 +150,7 @@ sync:
   resources:
     requests: {cpu: 50m, memory: 128Mi}
 
-# A pod for each mirror, by its name: see docs/several-clusters.md. Only `from` or `to` is required.
+# A pod for each mirror, by its name: see docs/guides/several-clusters.md. Only `from` or `to` is required.
 mirrors: {}
 #  west:
 #    # The other registry, as the source or the target: endpoints of Quorate with commas, or consul://HOST:PORT.

@@ -18,7 +18,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not respond"
           description: Prometheus cannot read the metrics of this member. The cluster tolerates fewer further failures.
-          runbook: docs/troubleshooting.md#a-member-does-not-respond
+          runbook: docs/operate/troubleshooting.md#a-member-does-not-respond
 
       - alert: QuorateMemberNotReady
         expr: quorate_ready == 0
@@ -28,7 +28,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is not ready"
           description: This member runs, but cannot serve linearizable reads and writes.
-          runbook: docs/troubleshooting.md#a-member-is-not-ready
+          runbook: docs/operate/troubleshooting.md#a-member-is-not-ready
 
       # Also fires if no member responds at all.
       - alert: QuorateNoQuorum
@@ -39,7 +39,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has no quorum"
           description: No member is ready. Writes and linearizable reads fail.
-          runbook: docs/troubleshooting.md#no-quorum
+          runbook: docs/operate/troubleshooting.md#no-quorum
 
       - alert: QuorateCommitStalled
         expr: max by (job) (quorate_problems{kind="commit-stalled"}) > 0
@@ -49,7 +49,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} commits no writes"
           description: The leader cannot commit its log entries, even if all members are ready. Run `quorate status` for the cause.
-          runbook: docs/troubleshooting.md#problems-in-the-status
+          runbook: docs/operate/troubleshooting.md#problems-in-the-status
 
       # Without the kinds that have alerts of their own. Only ready members count: an isolated one misses all others.
       - alert: QuorateMemberProblem
@@ -64,7 +64,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has the problem {{ $labels.kind }}{{ with $labels.member_id }} at member {{ . }}{{ end }}"
           description: The cluster may tolerate fewer further failures. Run `quorate status` for the cause and what to do.
-          runbook: docs/troubleshooting.md#problems-in-the-status
+          runbook: docs/operate/troubleshooting.md#problems-in-the-status
 
       # Longer than a rolling restart, and than the replacement of a voter by a spare.
       - alert: QuorateDependsOnZone
@@ -75,7 +75,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} does not survive the loss of zone {{ $labels.lost_zone }}"
           description: The healthy voters of the other zones are no quorum. Repair the voters, or spread them over more zones.
-          runbook: docs/members.md#zones
+          runbook: docs/guides/zones.md#survive-a-zone
 
       - alert: QuorateFrequentElections
         expr: max by (job) (delta(quorate_term[10m])) > 5
@@ -84,7 +84,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} elects a leader again and again"
           description: There were {{ $value | printf "%.0f" }} elections within 10 minutes. Writes wait during each of them.
-          runbook: docs/troubleshooting.md#elections-happen-again-and-again
+          runbook: docs/operate/troubleshooting.md#elections-happen-again-and-again
 
       - alert: QuorateFrequentLeaderChanges
         expr: max by (job) (increase(quorate_leader_changes_total[1h])) > 10
@@ -93,7 +93,7 @@ groups:
         annotations:
           summary: The leader of {{ $labels.job }} changes often
           description: The leader changed {{ $value | printf "%.0f" }} times within an hour. Writes wait during each change.
-          runbook: docs/troubleshooting.md#elections-happen-again-and-again
+          runbook: docs/operate/troubleshooting.md#elections-happen-again-and-again
 
       - alert: QuorateMemberLags
         expr: max by (job) (quorate_log_applied_index) - on (job) group_right () quorate_log_applied_index > 10000
@@ -103,7 +103,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} lags behind"
           description: This member is {{ $value | printf "%.0f" }} log entries behind the others. Its stale reads are outdated.
-          runbook: docs/troubleshooting.md#a-member-lags-behind
+          runbook: docs/operate/troubleshooting.md#a-member-is-not-ready
 
   - name: quorate-requests
     rules:
@@ -119,7 +119,7 @@ groups:
         annotations:
           summary: Requests to {{ $labels.job }} fail
           description: "{{ $value | humanizePercentage }} of all requests fail for reasons that clients do not cause."
-          runbook: docs/troubleshooting.md#requests-fail
+          runbook: docs/operate/troubleshooting.md#requests-fail
 
       # Without methods that wait for propagation or for members.
       - alert: QuorateRequestsSlow
@@ -133,7 +133,7 @@ groups:
         annotations:
           summary: "{{ $labels.method }} is slow on {{ $labels.instance }}"
           description: One in 100 of these requests takes longer than {{ $value | humanizeDuration }}.
-          runbook: docs/troubleshooting.md#requests-are-slow
+          runbook: docs/operate/troubleshooting.md#requests-are-slow
 
       - alert: QuorateRequestsRefused
         expr: |
@@ -145,7 +145,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses requests"
           description: This member, or a caller of it, has reached a limit. It refuses {{ $value | printf "%.1f" }} requests per second.
-          runbook: docs/troubleshooting.md#requests-are-refused-with-overloaded
+          runbook: docs/operate/troubleshooting.md#requests-fail
 
   - name: quorate-disks
     rules:
@@ -156,7 +156,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} is read-only"
           description: No majority of the voters has disk space. The cluster refuses registrations and other writes that add data.
-          runbook: docs/troubleshooting.md#the-cluster-is-read-only
+          runbook: docs/operate/troubleshooting.md#a-disk-is-full
 
       # Twice the default of `min_free_disk_bytes`.
       - alert: QuorateDiskAlmostFull
@@ -166,7 +166,7 @@ groups:
         annotations:
           summary: The disk of {{ $labels.instance }} is almost full
           description: "{{ $value | humanize1024 }}B are free. The member counts as failed below `min_free_disk_bytes`."
-          runbook: docs/troubleshooting.md#a-disk-is-full
+          runbook: docs/operate/troubleshooting.md#a-disk-is-full
 
       - alert: QuorateLogSyncsSlow
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(quorate_log_sync_seconds_bucket[5m]))) > 0.1
@@ -176,7 +176,7 @@ groups:
         annotations:
           summary: The disk of {{ $labels.instance }} is slow
           description: One in 100 syncs of the log takes longer than {{ $value | humanizeDuration }}. Each write waits for a sync.
-          runbook: docs/troubleshooting.md#log-syncs-are-slow
+          runbook: docs/operate/troubleshooting.md#requests-are-slow
 
       - alert: QuorateAuditFailing
         expr: quorate_audit_failing == 1
@@ -185,7 +185,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot write its audit file"
           description: This member refuses writes until the file can be written.
-          runbook: docs/troubleshooting.md#the-audit-file-cannot-be-written
+          runbook: docs/operate/troubleshooting.md#the-audit-file-cannot-be-written
 
   # For the schedule of quorate-backup.service: every 6 hours, and every minute after a failure.
   - name: quorate-backups
@@ -204,7 +204,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has no recent backup"
           description: No member has sent a snapshot for 7 hours. The schedule is stopped, cannot connect, or is refused.
-          runbook: docs/backup-and-restore.md#on-a-schedule
+          runbook: docs/operate/backups.md#on-a-schedule
 
       # With all results, because a request is `ok` also if the schedule cannot write the file.
       - alert: QuorateBackupFailing
@@ -214,7 +214,7 @@ groups:
         annotations:
           summary: Backups of {{ $labels.job }} fail
           description: The schedule retries again and again. Its token is refused, or it cannot write the snapshot.
-          runbook: docs/backup-and-restore.md#on-a-schedule
+          runbook: docs/operate/backups.md#on-a-schedule
 
   - name: quorate-catalog
     rules:
@@ -226,9 +226,9 @@ groups:
         annotations:
           summary: A guard is raised in {{ $labels.job }}
           description: Responses contain instances whose leases have lapsed, because many leases lapsed at once or an operator raised the guard.
-          runbook: docs/troubleshooting.md#a-guard-is-raised
+          runbook: docs/guides/health.md#guards
 
-      # Needs the scrape job in docs/monitoring.md#services.
+      # Needs the scrape job in docs/operate/monitoring.md#metrics.
       - alert: QuorateServiceBelowMinimum
         expr: |
           max by (job, namespace, service) (quorate_service_instances{state="available"})
@@ -239,7 +239,7 @@ groups:
         annotations:
           summary: "{{ $labels.namespace }}/{{ $labels.service }} in {{ $labels.job }} is below its minimum"
           description: It has {{ $value }} available instances. `quorate events` shows which instances left, and why.
-          runbook: docs/governance.md#are-there-enough-instances
+          runbook: docs/operate/troubleshooting.md#a-service-lacks-instances
 
       - alert: QuorateLeasesLapsed
         expr: max by (job) (quorate_leases_lapsed) > 0.01 * max by (job) (quorate_leases)
@@ -249,7 +249,7 @@ groups:
         annotations:
           summary: Many leases of {{ $labels.job }} have lapsed
           description: "{{ $value | printf \"%.0f\" }} leases have lapsed, which is more than 1 %, and the number does not fall."
-          runbook: docs/troubleshooting.md#many-leases-have-lapsed
+          runbook: docs/operate/troubleshooting.md#many-leases-have-lapsed
 
       # Resets are normal after restarts, which also reset the processor time.
       - alert: QuorateLeasesReset
@@ -261,7 +261,7 @@ groups:
         annotations:
           summary: All leases of {{ $labels.job }} got their full TTL again
           description: A new leader found no majority with all renewals, although no member restarted. Failed instances stay in responses for up to one more TTL.
-          runbook: docs/troubleshooting.md#leases-get-their-full-ttl-again
+          runbook: docs/operate/troubleshooting.md#many-leases-have-lapsed
 
       # Longer than the range of the rate, so that the restart of a member does not suffice.
       - alert: QuorateWatchesReset
@@ -272,7 +272,7 @@ groups:
         annotations:
           summary: Watchers of {{ $labels.job }} receive the whole state again and again
           description: This costs processor time and bandwidth. {{ $value | printf "%.1f" }} subscriptions start over per second.
-          runbook: docs/troubleshooting.md#watchers-receive-the-whole-state-again
+          runbook: docs/operate/troubleshooting.md#watchers-receive-the-whole-state-again
 
       # Not the counter of rejections: a response is rejected once, and the client stays out of date.
       - alert: QuorateXdsResponsesRejected
@@ -283,7 +283,7 @@ groups:
         annotations:
           summary: xDS clients of {{ $labels.job }} reject responses
           description: The clients of {{ $value }} streams may call instances that are gone. `quorate xds clients` shows their messages.
-          runbook: docs/troubleshooting.md#an-xds-client-rejects-responses
+          runbook: docs/operate/troubleshooting.md#an-xds-client-rejects-responses
 
   - name: quorate-usage
     rules:
@@ -295,7 +295,7 @@ groups:
         annotations:
           summary: The quota {{ $labels.pattern }} in {{ $labels.job }} is almost out of {{ $labels.resource }}
           description: It is at {{ $value | humanizePercentage }}. A full quota refuses new instances or keys of its team.
-          runbook: docs/teams.md#a-quota-is-full
+          runbook: docs/guides/teams.md#a-quota-is-full
 
       - alert: QuorateKeyStoreAlmostFull
         expr: max by (job) (quorate_key_bytes / quorate_key_bytes_limit) > 0.9
@@ -305,7 +305,7 @@ groups:
         annotations:
           summary: The key store of {{ $labels.job }} is almost full
           description: It is at {{ $value | humanizePercentage }}. A full store refuses the writes of all teams. `quorate usage` lists the largest prefixes.
-          runbook: docs/teams.md#the-key-store-is-full
+          runbook: docs/operate/troubleshooting.md#a-limit-is-almost-reached
 
       - alert: QuorateTooManyKeys
         expr: max by (job) (quorate_keys / quorate_keys_limit) > 0.9
@@ -315,7 +315,7 @@ groups:
         annotations:
           summary: The number of keys in {{ $labels.job }} is near its limit
           description: It is at {{ $value | humanizePercentage }}. At the limit, no team can add a key. `quorate usage` lists the largest prefixes.
-          runbook: docs/teams.md#the-key-store-is-full
+          runbook: docs/operate/troubleshooting.md#a-limit-is-almost-reached
 
       - alert: QuorateTokenShareAlmostFull
         expr: max by (job, limit) (quorate_token_share_used_ratio) > 0.9
@@ -325,7 +325,7 @@ groups:
         annotations:
           summary: A token in {{ $labels.job }} is near its share of {{ $labels.limit }}
           description: It is at {{ $value | humanizePercentage }}. `quorate usage` names the token.
-          runbook: docs/teams.md#a-token-is-near-its-share
+          runbook: docs/operate/troubleshooting.md#a-limit-is-almost-reached
 
   - name: quorate-copies
     rules:
@@ -337,7 +337,7 @@ groups:
         annotations:
           summary: The copies from {{ $labels.origin }} in {{ $labels.job }} are not renewed
           description: "{{ $value }} copies in {{ $labels.namespace }} may be outdated, and are removed after 24 hours. The mirror is stopped, or its source is not current."
-          runbook: docs/several-clusters.md#partitions-and-stopped-mirrors
+          runbook: docs/guides/several-clusters.md#partitions-and-stopped-mirrors
 
   # The metrics of the mirrors themselves. No member reports on copies in Consul.
   - name: quorate-mirrors
@@ -350,7 +350,7 @@ groups:
         annotations:
           summary: The mirror at {{ $labels.instance }} does not respond
           description: It is stopped, or fails at each start. Its target keeps the copies, which become outdated.
-          runbook: docs/several-clusters.md#errors
+          runbook: docs/guides/several-clusters.md#errors
 
       # Not by the value alone: a mirror that fails at each start has no series between its attempts.
       - alert: QuorateMirrorNotCurrent
@@ -361,7 +361,7 @@ groups:
         annotations:
           summary: The mirror {{ $labels.origin }} is not current in {{ $labels.namespace }}
           description: It cannot read its source or write to its target, which keeps outdated copies. Its log names the cause.
-          runbook: docs/several-clusters.md#errors
+          runbook: docs/guides/several-clusters.md#errors
 
       - alert: QuorateMirrorWithholdsRemovals
         expr: quorate_mirror_withheld_removals > 0
@@ -371,7 +371,7 @@ groups:
         annotations:
           summary: The mirror {{ $labels.origin }} does not remove copies in {{ $labels.namespace }}
           description: "{{ $value }} copies have no instance at the source, and stay in the target until an operator decides."
-          runbook: docs/several-clusters.md#a-stopped-comparison
+          runbook: docs/guides/several-clusters.md#a-stopped-comparison
 
   - name: quorate-tokens
     rules:
@@ -384,7 +384,7 @@ groups:
         annotations:
           summary: The token {{ $labels.token_id }} of {{ $labels.job }} is in use, and expires soon
           description: It expires in {{ $value | humanizeDuration }}. Its programs are refused after that, and their instances lapse.
-          runbook: docs/troubleshooting.md#a-token-expires
+          runbook: docs/operate/troubleshooting.md#a-token-expires
 
       - alert: QuorateTokenFileExpires
         expr: quorate_token_file_expiry_seconds < 7 * 86400
@@ -394,7 +394,7 @@ groups:
         annotations:
           summary: The token in {{ $labels.setting }} of {{ $labels.instance }} expires soon
           description: It expires in {{ $value | humanizeDuration }}. Clients without a token are refused after that.
-          runbook: docs/troubleshooting.md#the-token-of-a-port-expires-or-is-invalid
+          runbook: docs/operate/troubleshooting.md#a-token-expires
 
       - alert: QuorateTokenFileInvalid
         expr: quorate_token_file_invalid == 1
@@ -404,7 +404,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no valid token in {{ $labels.setting }}"
           description: While access is enforced, clients without a token are refused, now or after the next restart.
-          runbook: docs/troubleshooting.md#the-token-of-a-port-expires-or-is-invalid
+          runbook: docs/operate/troubleshooting.md#a-token-expires
 
   - name: quorate-certificates
     rules:
@@ -416,7 +416,7 @@ groups:
         annotations:
           summary: The {{ $labels.listener }} certificate of {{ $labels.instance }} expires soon
           description: It expires in {{ $value | humanizeDuration }}. New connections fail after that.
-          runbook: docs/troubleshooting.md#a-certificate-expires-or-cannot-be-loaded
+          runbook: docs/operate/troubleshooting.md#a-certificate-expires-or-cannot-be-loaded
 
       - alert: QuorateCertificateNotLoaded
         expr: quorate_tls_reload_failed == 1
@@ -426,4 +426,4 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot load its new {{ $labels.listener }} certificate"
           description: The changed files are not usable. The member keeps its previous certificate until it expires.
-          runbook: docs/troubleshooting.md#a-certificate-expires-or-cannot-be-loaded
+          runbook: docs/operate/troubleshooting.md#a-certificate-expires-or-cannot-be-loaded

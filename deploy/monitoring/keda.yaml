@@ -1,5 +1,5 @@
 # An example for KEDA: scales the Deployment `payments` by the loads that its instances report to Quorate.
-# KEDA itself was not run with this file. Prometheus needs the scrape job in docs/monitoring.md#services.
+# KEDA itself was not run with this file. Prometheus needs the scrape job in docs/operate/monitoring.md#metrics.
 
 apiVersion: keda.sh/v1alpha1
 kind: ScaledObject

@@ -58,8 +58,8 @@ def stop_kubernetes() -> None:
 
 
 def manual(heading: str) -> list[str]:
-    """The commands in a section of docs/kubernetes.md."""
-    page = (REPOSITORY / "docs/kubernetes.md").read_text()
+    """The commands in a section of docs/operate/kubernetes.md."""
+    page = (REPOSITORY / "docs/operate/kubernetes.md").read_text()
     section = page.split(f"\n## {heading}\n")[1].split("\n## ")[0]
     blocks = re.findall(r"```console\n(.*?)```", section, re.DOTALL)
     return [command.strip() for block in blocks for command in re.split(r"^\$ ", block, flags=re.MULTILINE)[1:]]

@@ -40,7 +40,7 @@ class Restore(release.Namespace):
     def assert_no_cluster_forms(self, *empty: int) -> None:
         for ordinal in empty:
             log = f"kubectl logs quorate-{ordinal}"
-            eventually("the advice", lambda log=log: "docs/backup-and-restore.md#restore" in self.shell(log))
+            eventually("the advice", lambda log=log: "docs/operate/backups.md#restore" in self.shell(log))
         end = time.monotonic() + OBSERVATION
         while time.monotonic() < end:
             for host in map(self.cluster.host, empty):

@@ -10,7 +10,7 @@ use crate::links;
 
 const ALERTS: &str = "deploy/monitoring/alerts.yml";
 const DASHBOARD: &str = "deploy/monitoring/dashboard.json";
-const PAGE: &str = "docs/monitoring.md";
+const PAGE: &str = "docs/operate/monitoring.md";
 
 /// Endings of the series of a histogram.
 const HISTOGRAM_SERIES: [&str; 3] = ["_bucket", "_count", "_sum"];

@@ -1,4 +1,4 @@
-//! Every dependency has its version in the root manifest of its workspace, a reason in docs/dependencies.md, and a use.
+//! Every dependency has its version in the root manifest of its workspace, a reason in docs/develop/dependencies.md, and a use.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,7 +10,7 @@ use quorate_tests::{
     tree::{Offences, SourceFile},
 };
 
-const REASONS: &str = "docs/dependencies.md";
+const REASONS: &str = "docs/develop/dependencies.md";
 /// The manifests of the other workspaces, which have one package each.
 const SEPARATE: [&str; 2] = ["crates/kubernetes/Cargo.toml", "tests/compare/Cargo.toml"];
 /// This crate only turns on features.
@@ -114,8 +114,8 @@ fn checks_report_planted_offences() {
         &mut offences,
     );
     let expected = [
-        "Cargo.toml:3: b has no line in docs/dependencies.md",
-        "docs/dependencies.md:2: d is not a dependency",
+        "Cargo.toml:3: b has no line in docs/develop/dependencies.md",
+        "docs/develop/dependencies.md:2: d is not a dependency",
         "crates/a/Cargo.toml:2: set the version of b in the root manifest",
         "crates/a/Cargo.toml:4: write one line `name.workspace = true` per dependency",
         "crates/a/Cargo.toml:2: b is never named in crates/a/src/",

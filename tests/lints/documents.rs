@@ -1,4 +1,4 @@
-//! Each guarantee in `docs/guarantees.md` names tests that exist.
+//! Each guarantee in `docs/reference/guarantees.md` names tests that exist.
 //!
 //! One section `## G<number> <title>` per guarantee, numbered from 1 without gaps. A section names the tests that check
 //! it, one per line, as links to the files with the test functions:
@@ -16,7 +16,7 @@ use quorate_tests::{
 
 use crate::links;
 
-const GUARANTEES: &str = "docs/guarantees.md";
+const GUARANTEES: &str = "docs/reference/guarantees.md";
 
 #[test]
 fn every_guarantee_has_a_test_in_the_default_run() {
@@ -34,12 +34,12 @@ fn checks_report_planted_offences() {
                 - [`flipped_bit_is_detected_or_harmless`](../tests/it/guarantees/flips.rs)\n";
     check_guarantees(&SourceFile::planted(GUARANTEES, text), &mut offences);
     let expected = [
-        "docs/guarantees.md:4: expected the section of G2",
-        "docs/guarantees.md:7: no test function no_such_test in tests/lints/documents.rs",
-        "docs/guarantees.md:8: no test function root in tests/src/tree.rs",
-        "docs/guarantees.md:10: name the part of `.ci/long` if, and only if, the test is ignored",
-        "docs/guarantees.md:2: G1 names no test of the default run",
-        "docs/guarantees.md:4: G2 names no test of the default run",
+        "docs/reference/guarantees.md:4: expected the section of G2",
+        "docs/reference/guarantees.md:7: no test function no_such_test in tests/lints/documents.rs",
+        "docs/reference/guarantees.md:8: no test function root in tests/src/tree.rs",
+        "docs/reference/guarantees.md:10: name the part of `.ci/long` if, and only if, the test is ignored",
+        "docs/reference/guarantees.md:2: G1 names no test of the default run",
+        "docs/reference/guarantees.md:4: G2 names no test of the default run",
     ];
     assert_eq!(offences.found(), expected);
 }

@@ -1,4 +1,4 @@
-//! The planted bugs of the simulation, which a patch adds to a copy of the code, see docs/testing.md.
+//! The planted bugs of the simulation, which a patch adds to a copy of the code, see docs/develop/testing.md.
 
 use std::{io::ErrorKind, process::Command};
 

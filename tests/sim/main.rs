@@ -7,7 +7,7 @@
 //! Each seed runs in a process of its own ([`runner`]), so that panics, aborts and thread-local state of one run do not
 //! affect another.
 //!
-//! A second scenario tests spares. docs/testing.md describes how to run both.
+//! A second scenario tests spares. docs/develop/testing.md describes how to run both.
 
 mod conditional;
 mod fault;

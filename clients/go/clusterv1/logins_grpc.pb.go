@@ -4,7 +4,7 @@
 // - protoc             (unknown)
 // source: quorate/cluster/v1/logins.proto
 
-// API for the issuers whose JWTs the cluster accepts as tokens. See docs/logins.md.
+// API for the issuers whose JWTs the cluster accepts as tokens. See docs/guides/logins.md.
 
 package clusterv1
 

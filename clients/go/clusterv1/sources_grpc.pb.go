@@ -4,7 +4,7 @@
 // - protoc             (unknown)
 // source: quorate/cluster/v1/sources.proto
 
-// API with which `quorate apply` remembers the objects that a set of files has created. See docs/apply.md.
+// API with which `quorate apply` remembers the objects that a set of files has created. See docs/guides/teams.md.
 
 package clusterv1
 

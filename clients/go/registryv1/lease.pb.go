@@ -761,7 +761,7 @@ type Lease struct {
 	// The instances that it keeps registered.
 	Instances []*Lease_Kept `protobuf:"bytes,11,rep,name=instances,proto3" json:"instances,omitempty"`
 	// Milliseconds since its last renewal, as far as the responding member knows; absent if it does not. Excludes time
-	// that does not count, see docs/guarantees.md.
+	// that does not count, see docs/reference/guarantees.md.
 	RenewedAgoMs *uint64 `protobuf:"varint,12,opt,name=renewed_ago_ms,json=renewedAgoMs,proto3,oneof" json:"renewed_ago_ms,omitempty"`
 	// Milliseconds until it lapses without another renewal, as far as the responding member knows; 0 if it has lapsed,
 	// absent if the member does not know.

@@ -11,7 +11,7 @@ class QuorateError(Exception):
     def __init__(self, reason: str, message: str, retryable: bool = False, retry_after: float = 0) -> None:
         super().__init__(reason, message, retryable, retry_after)
         self.reason = reason
-        """A word that never changes, such as ``ALREADY_EXISTS``: see the table in docs/errors.md."""
+        """A word that never changes, such as ``ALREADY_EXISTS``: see the table in docs/reference/errors.md."""
         self.message = message
         """What is wrong and what to do, for people."""
         self.retryable = retryable

@@ -16,7 +16,7 @@ pub enum Error {
     /// The cluster rejected the request. It had no effect, and a repetition would be rejected, too.
     #[error("{message} ({reason})")]
     Refused {
-        /// The reason code, see `docs/errors.md`.
+        /// The reason code, see `docs/reference/errors.md`.
         reason: Reason,
         /// The error message of the member.
         message: String,
@@ -113,7 +113,7 @@ impl Error {
         matches!(self, Self::BelowMinimum { .. })
     }
 
-    /// Returns the reason code, see `docs/errors.md`; absent if no member has sent one, and for
+    /// Returns the reason code, see `docs/reference/errors.md`; absent if no member has sent one, and for
     /// [`BelowMinimum`](Self::BelowMinimum).
     pub fn reason(&self) -> Option<Reason> {
         match self {

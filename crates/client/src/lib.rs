@@ -61,7 +61,7 @@
 //! # Errors and retries
 //!
 //! Each request has one deadline, within which the client may try several members. Whether it retries a failed attempt
-//! depends on the reason code in the response. `docs/errors.md` lists all of them.
+//! depends on the reason code in the response. `docs/reference/errors.md` lists all of them.
 //!
 //! | Result of an attempt | Read | Write in a [`Session`] | Write of a [`Client`] |
 //! |---|---|---|---|

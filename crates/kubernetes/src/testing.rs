@@ -16,7 +16,7 @@ use crate::{
     problem::{Problem, Reason},
 };
 
-pub(crate) const MANUAL: &str = include_str!("../../../docs/kubernetes-sync.md");
+pub(crate) const MANUAL: &str = include_str!("../../../docs/operate/kubernetes-sync.md");
 
 pub(crate) fn name(text: &str) -> ServiceName {
     text.parse().unwrap()

@@ -71,7 +71,7 @@
 {{- $users := dict (toString $access.adminSecret) "access.adminSecret" -}}
 {{- range $name, $option := $options -}}
 {{- if and $option.enabled $access.adminSecret (not $option.tokenSecret) (not (has $name (list "consul" "eureka"))) -}}
-{{- fail (printf "%s.tokenSecret is required with access.adminSecret, unless the option is disabled: see docs/kubernetes.md#own-certificates" $name) -}}
+{{- fail (printf "%s.tokenSecret is required with access.adminSecret, unless the option is disabled: see docs/operate/kubernetes.md#own-certificates" $name) -}}
 {{- end -}}
 {{- if and $option.enabled $option.tokenSecret -}}
 {{- with get $users $option.tokenSecret -}}

@@ -73,7 +73,7 @@ spec:
 {{- $targets := printf "(count(up{job=%q}) or vector(0))" $job }}
 {{- $ofMembers := dict "name" "quorate-pods" "isOn" (not .Values.sync.only) "job" $job
     "description" "A pod does not exist, or has no address. It may be waiting for a node or a volume."
-    "runbook" "docs/kubernetes.md#failures"
+    "runbook" "docs/operate/kubernetes.md#failures"
     "alerts" (list
       (list "QuoratePodMissing" "warning" "5m" (printf "%s < %v" $targets .Values.replicas) "lacks a member")
       (list "QuorateAllPodsMissing" "critical" "1m" (print $targets " == 0") "has no member")) }}
@@ -82,7 +82,7 @@ spec:
 {{- $failing := printf "sum(quorate_kubernetes_problems{job=%q,reason=~%q}) > 0" $syncJob "denied|refused|server_error" }}
 {{- $ofSync := dict "name" "quorate-sync" "isOn" (and .Values.sync.enabled (not .Values.sync.purge)) "job" $syncJob
     "description" "Imports or exports are outdated. The log of the sync and its path /problems have the reason."
-    "runbook" "docs/kubernetes-sync.md#problems"
+    "runbook" "docs/operate/kubernetes-sync.md#problems"
     "alerts" (list
       (list "QuorateSyncNotCurrent" "critical" "5m" $outdated "does not know the state of both sides")
       (list "QuorateSyncWritesFail" "critical" "5m" $failing "cannot write")) }}

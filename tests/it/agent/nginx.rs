@@ -200,7 +200,7 @@ async fn plain_server(cluster: &Cluster, address: SocketAddr, name: &str) -> Pro
 
 /// Starts the loop of the manual. Its `restart_instance` prints the id, and waits for a file with that name.
 fn start_restart_loop(cluster: &Cluster, restarted: &Path) -> Process {
-    let page = tree::file("docs/governance.md").text;
+    let page = tree::file("docs/guides/deploy.md").text;
     let (_, section) = page.split_once("## Restart instances one by one").unwrap();
     let (_language, block) = section.split("```").nth(1).unwrap().split_once('\n').unwrap();
     let script = format!(

@@ -1,4 +1,4 @@
-//! The commands of `docs/production.md` and `docs/maintenance.md` work as printed, on three hosts and the computer
+//! The commands of `docs/operate/production.md` and `docs/operate/maintenance.md` work as printed, on three hosts and the computer
 //! of an operator.
 //!
 //! The hosts have the real package, users, file permissions and `sudo`. The scripts in `production` stand in for
@@ -32,7 +32,7 @@ type Section = (String, Vec<(String, String)>);
 
 /// The sections of both pages that have commands.
 fn sections() -> Vec<Section> {
-    ["docs/production.md", "docs/maintenance.md"]
+    ["docs/operate/production.md", "docs/operate/maintenance.md"]
         .into_iter()
         .flat_map(sections_of)
         .collect()
@@ -143,7 +143,7 @@ impl Site {
 
 #[test]
 fn setup_has_at_most_15_commands() {
-    let commands = sections_of("docs/production.md")
+    let commands = sections_of("docs/operate/production.md")
         .into_iter()
         .flat_map(|(_, commands)| commands);
     assert!(commands.count() <= 15);

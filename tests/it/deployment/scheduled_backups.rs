@@ -148,7 +148,7 @@ async fn schedule_leaves_space_for_its_member() {
 
 /// The restore drill of the manual.
 pub(crate) fn drill_script() -> String {
-    let page = tree::file("docs/backup-and-restore.md").text;
+    let page = tree::file("docs/operate/backups.md").text;
     let (_, script) = page.split_once("```bash\n").expect("the page has a script");
     script.split_once("```").expect("the script ends").0.to_owned()
 }

@@ -1,4 +1,4 @@
-//! The configurations in `docs/dns.md` with the real programs, for 250 instances, five on each address.
+//! The configurations in `docs/guides/dns.md` with the real programs, for 250 instances, five on each address.
 //!
 //! Each test runs in namespaces of its own, where the members have the addresses that the page names.
 
@@ -65,7 +65,7 @@ pub(crate) async fn is_isolated_as(test: &str, programs: &[&str]) -> bool {
 
 /// The block of the page that begins with this text.
 fn documented(beginning: &str) -> String {
-    let page = tree::file("docs/dns.md").text;
+    let page = tree::file("docs/guides/dns.md").text;
     let mut blocks = page.split("```").filter_map(|block| block.strip_prefix("text\n"));
     let block = blocks.find(|block| block.starts_with(beginning)).unwrap();
     block.replace(":8600", ":7600")

@@ -93,7 +93,7 @@ async fn invalid_path_or_parameter_is_refused() {
         ("PUT", &long_metadata, 400, "send less metadata"),
         ("DELETE", "apps/SHOP/a%00", 400, "control character"),
         ("GET", &long_name, 400, "128 bytes"),
-        ("POST", "peerreplication/batch", 404, "docs/eureka.md"),
+        ("POST", "peerreplication/batch", 404, "docs/reference/eureka.md"),
         ("DELETE", "apps/SHOP", 405, "GET, POST"),
     ] {
         assert_refused(&fixture.eureka.send(method, path, String::new()).await, status, problem);

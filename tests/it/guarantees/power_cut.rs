@@ -2,7 +2,7 @@
 //! agree.
 //!
 //! Each member has its data on an ext4 file system of its own, which is shut down without writing anything back. This
-//! requires root. `docs/testing.md` has the command for a hundred cuts.
+//! requires root. `docs/develop/testing.md` has the command for a hundred cuts.
 
 use std::{
     env,

@@ -14,9 +14,9 @@ use tokio::{
 
 use quorate_tests::tree;
 
-const CONFIGURATION: &str = "docs/configuration.md";
-const COMMAND_LINE: &str = "docs/command-line.md";
-const MONITORING: &str = "docs/monitoring.md";
+const CONFIGURATION: &str = "docs/reference/configuration.md";
+const COMMAND_LINE: &str = "docs/reference/commands.md";
+const MONITORING: &str = "docs/operate/monitoring.md";
 
 /// A test of the server compares this file with the keys in the code, and with their defaults.
 const EXAMPLE: &str = "deploy/quorate.toml";

@@ -100,7 +100,7 @@ async fn majority_that_lost_its_data_waits_and_names_the_restore() {
     lost.into_iter().for_each(lose_data);
     lost.into_iter().for_each(Member::start);
     for member in lost {
-        wait_for_log(member, "docs/backup-and-restore.md#restore").await;
+        wait_for_log(member, "docs/operate/backups.md#restore").await;
         assert_eq!(HttpApi::of(member).get("/readyz").await.status, 503);
     }
     let logs: String = cluster.members().iter().map(Member::log).collect();
@@ -151,5 +151,5 @@ async fn nodes_of_removed_members_do_not_agree_to_a_new_cluster() {
         ensure(kept.log().matches("not all nodes agree").count() > waits, kept.log())
     })
     .await;
-    wait_for_log(cluster.member(2), "docs/backup-and-restore.md#restore").await;
+    wait_for_log(cluster.member(2), "docs/operate/backups.md#restore").await;
 }

@@ -1,4 +1,4 @@
-//! Follows `docs/migration.md` with a real Consul.
+//! Follows `docs/guides/from-consul.md` with a real Consul.
 
 mod commands;
 #[cfg(feature = "long")]
@@ -18,7 +18,7 @@ const QUORATE: usize = 1;
 
 /// The arguments of the `quorate` commands in a section of the page.
 fn documented_commands(heading: &str, consul: SocketAddr) -> Vec<Vec<String>> {
-    let page = tree::file("docs/migration.md").text;
+    let page = tree::file("docs/guides/from-consul.md").text;
     let page = page.replace(DOCUMENTED_CONSUL, &consul.to_string());
     let section = page.split("\n## ").find(|section| section.starts_with(heading));
     let lines = section.unwrap_or_else(|| panic!("no section {heading}")).lines();

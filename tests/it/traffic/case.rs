@@ -116,7 +116,7 @@ impl Case {
         cases
     }
 
-    /// The result for all readers, and then the exceptions from the table in docs/traffic.md.
+    /// The result for all readers, and then the exceptions from the table in docs/reference/traffic.md.
     pub(super) fn expected(self, reader: Reader) -> Shares {
         let warns = matches!(self.state, State::Warning | State::NodeWarning);
         let is_up = warns || self.state == State::Passing || self.state == State::Suspect && !self.has_standby;

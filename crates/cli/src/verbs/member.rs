@@ -134,7 +134,7 @@ async fn remove(context: &Context, args: &MemberRefArgs) -> Result<(), Failure> 
         if context.global.connection.has_derived_authority()? {
             crate::output::print_message(
                 "its host still knows the cluster secret: erase the file there, or rotate the secret, see \
-                 docs/security.md#rotate-the-secret",
+                 docs/operate/security.md#rotate-the-secret",
             );
         }
         return Ok(());

@@ -13,7 +13,7 @@ use crate::api::{Api, Kind};
 const KEY: &str = "quorate.secret";
 const VOLUME: &str = "cluster-secret";
 
-const MANUAL: &str = "docs/kubernetes.md#upgrade-an-open-installation";
+const MANUAL: &str = "docs/operate/kubernetes.md#upgrade-an-open-installation";
 
 /// Creates the cluster secret of a release, unless it exists.
 #[derive(Debug, Args)]

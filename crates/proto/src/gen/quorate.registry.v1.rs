@@ -3167,7 +3167,7 @@ pub struct Lease {
     #[prost(message, repeated, tag = "11")]
     pub instances: ::prost::alloc::vec::Vec<lease::Kept>,
     /// Milliseconds since its last renewal, as far as the responding member knows; absent if it does not. Excludes time
-    /// that does not count, see docs/guarantees.md.
+    /// that does not count, see docs/reference/guarantees.md.
     #[prost(uint64, optional, tag = "12")]
     pub renewed_ago_ms: ::core::option::Option<u64>,
     /// Milliseconds until it lapses without another renewal, as far as the responding member knows; 0 if it has lapsed,

@@ -8,7 +8,7 @@ use tonic::metadata::MetadataValue;
 
 use super::*;
 
-const DOCUMENT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/errors.md");
+const DOCUMENT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/errors.md");
 
 #[test]
 fn words_are_unique_and_match_the_variants() {
@@ -118,7 +118,7 @@ fn documentation_contains_the_error_table() {
         .fold(String::new(), |all, line| all + line + "\n");
     assert_eq!(
         found, expected,
-        "docs/errors.md differs; the table should be:\n{expected}"
+        "docs/reference/errors.md differs; the table should be:\n{expected}"
     );
 }
 

@@ -132,7 +132,7 @@ impl Refusal {
 
     /// A part of Consul that Quorate does not have.
     pub(crate) fn unsupported(feature: &str) -> Self {
-        let text = format!("Quorate does not support {feature}: see docs/consul.md");
+        let text = format!("Quorate does not support {feature}: see docs/reference/consul.md");
         Self::new(StatusCode::NOT_IMPLEMENTED, text)
     }
 }

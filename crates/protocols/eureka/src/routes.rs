@@ -129,7 +129,7 @@ fn find(method: &Method, path: &str) -> Result<(&'static Route, Arguments), Vec<
 fn unknown(methods: &[&str]) -> Response {
     if methods.is_empty() {
         let text = "the Eureka API of Quorate has no such route. Clients append routes such as `apps` to a URL that \
-                    ends with /eureka/, and docs/eureka.md lists the routes";
+                    ends with /eureka/, and docs/reference/eureka.md lists the routes";
         return Refusal::new(Reason::RouteNotFound, text).into_response();
     }
     let methods = methods.join(", ");

@@ -12,7 +12,7 @@ const ADMINISTRATOR: &str = "administrator";
 /// The value of `result` for a request that succeeded.
 const OK: &str = "ok";
 
-/// A record, as `docs/monitoring.md` describes it.
+/// A record, as `docs/operate/monitoring.md` describes it.
 #[derive(Debug, Serialize)]
 struct Line<'a> {
     time: &'a str,

@@ -130,7 +130,7 @@ fn parse_policy(
             &format!(
                 "is {address}, so other hosts could read and change everything. Choose: --secret-file (secret_file) \
                  with the secret of the cluster, or a first one from `quorate secret create`, closes it; --insecure \
-                 (insecure) leaves it open. For a running cluster, see docs/upgrades.md#close-an-open-cluster"
+                 (insecure) leaves it open. For a running cluster, see docs/operate/upgrades.md#close-an-open-cluster"
             ),
         ),
         _ if has_secret => Ok(AccessPolicy::Enforce),

@@ -25,7 +25,7 @@ const JOIN_RETRY: Duration = Duration::from_millis(500);
 const NAMES_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Advice for a node whose cluster may have no member with data left.
-pub(super) const LOSS_ADVICE: &str = "if the cluster has lost its data, see docs/backup-and-restore.md#restore";
+pub(super) const LOSS_ADVICE: &str = "if the cluster has lost its data, see docs/operate/backups.md#restore";
 
 /// Returns the identity of the node. If it has to join a cluster, waits until a member accepts it.
 pub(super) async fn determine_identity(

@@ -105,7 +105,7 @@ fn choose(mut providers: Vec<LoginProvider>, args: &LoginArgs) -> Result<LoginPr
     match <[_; 1]>::try_from(providers) {
         Ok([provider]) => Ok(provider),
         Err(_) if names.is_empty() => Err(Failure::NotFound(
-            "the cluster has no issuer for people: see docs/logins.md".to_owned(),
+            "the cluster has no issuer for people: see docs/guides/logins.md".to_owned(),
         )),
         Err(_) => Err(Failure::Usage(format!(
             "name one of these issuers: {}",

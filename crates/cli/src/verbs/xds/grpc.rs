@@ -62,7 +62,7 @@ fn check_tls(files: &TlsFiles, language: Option<Language>) -> Result<(), Failure
     if files.ca.is_some() || files.identity.is_some() {
         output::print_message(
             "gRPC for Java ignores the TLS files, and sends no client certificate: give its JVM a trust store with \
-             the CA of the members, see docs/xds.md#grpc-java",
+             the CA of the members, see docs/guides/xds.md#grpc-java",
         );
     }
     Ok(())

@@ -25,7 +25,7 @@ const MEMBERSHIP_FRAME_LEN_MAX: usize = 512;
 const MEMBER_FRAME_LEN_MAX: usize = 32;
 
 const NO_QUORUM_ADVICE: &str =
-    "if a majority of the voters has lost its data, restore a backup: see docs/backup-and-restore.md#restore";
+    "if a majority of the voters has lost its data, restore a backup: see docs/operate/backups.md#restore";
 
 const OUT_OF_TIME: &str = "the operation timed out";
 

@@ -16,7 +16,7 @@ use super::{
 use crate::Error;
 
 const SKIPPED: &str = "they are skipped, so the programs that log in with them need an issuer or tokens of Quorate before \
-                       they move: see docs/logins.md";
+                       they move: see docs/guides/logins.md";
 
 const STALE: &str =
     "an earlier copy has created their issuers, and Consul no longer has them: run `quorate issuer delete NAME`";

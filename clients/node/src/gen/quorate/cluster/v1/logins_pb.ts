@@ -2,7 +2,7 @@
 // @generated from file quorate/cluster/v1/logins.proto (package quorate.cluster.v1, syntax proto3)
 /* eslint-disable */
 
-// API for the issuers whose JWTs the cluster accepts as tokens. See docs/logins.md.
+// API for the issuers whose JWTs the cluster accepts as tokens. See docs/guides/logins.md.
 
 import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";

@@ -464,7 +464,7 @@ export type Lease = Message<"quorate.registry.v1.Lease"> & {
 
   /**
    * Milliseconds since its last renewal, as far as the responding member knows; absent if it does not. Excludes time
-   * that does not count, see docs/guarantees.md.
+   * that does not count, see docs/reference/guarantees.md.
    *
    * @generated from field: optional uint64 renewed_ago_ms = 12;
    */
