@@ -2,7 +2,7 @@
 // @generated from file quorate/cluster/v1/sources.proto (package quorate.cluster.v1, syntax proto3)
 /* eslint-disable */
 
-// API with which `quorate apply` remembers the objects that a set of files has created. See docs/guides/teams.md#2-apply-it.
+// API with which `quorate apply` remembers the objects that a set of files has created. See docs/guides/teams.md.
 
 import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
