@@ -2,6 +2,8 @@
 //!
 //! The mirrors of a source usually share their name, and the processes of a mirror may use different addresses. So the id
 //! is derived from the target itself.
+//!
+//! A Consul that was cloned from another target has the same id, until its node `quorate-ORIGIN` is deregistered.
 
 use std::rc::Rc;
 

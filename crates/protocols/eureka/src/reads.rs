@@ -1,4 +1,7 @@
 //! The routes that read. All of them use the state of this member, so that they work without a quorum.
+//!
+//! A member that is cut off from all voters serves its last state, and only writes and heartbeats fail there. The Java
+//! client keeps reading from it, even after its heartbeats have moved to another member.
 
 use std::time::Duration;
 

@@ -118,6 +118,8 @@ async fn renew(
 }
 
 /// `DELETE apps/APP/ID`
+///
+/// The Java client does not repeat this request after a 503, so its instance then stays until its lease lapses.
 pub(crate) async fn deregister(request: &Request<'_>) -> Result<Response, Refusal> {
     authorize(request, ServiceAction::Register).await?;
     let plan = |before: Option<&Instance>, _: &ReadableCatalog| {
@@ -129,6 +131,8 @@ pub(crate) async fn deregister(request: &Request<'_>) -> Result<Response, Refusa
 }
 
 /// `PUT apps/APP/ID/status?value=`
+///
+/// Every value but `UP` disables the instance. That outlasts registrations and lapses, but not its removal.
 pub(crate) async fn set_status(request: &Request<'_>) -> Result<Response, Refusal> {
     authorize(request, ServiceAction::SetAvailability).await?;
     let missing = || InvalidValue::new("status", "add the parameter value, such as ?value=OUT_OF_SERVICE");

@@ -10,6 +10,10 @@
 //! - A stream that ends while its client is silent delays barriers until the client must have noticed. Versions contain
 //!   a random session id, which the client returns in its next stream, and which ends that delay at any member. The id
 //!   of the node would not do: the processes on a host often share it.
+//! - An acknowledgement does not prove that a client has moved its calls. While all remaining instances of the same
+//!   weight hang in their handshake, grpcio keeps calling a drained instance, for up to 20 s.
+//! - A member without a quorum ends its streams, so that Envoy tries another member. A gRPC client returns to the same
+//!   member, and gets no changes.
 //!
 //! # Invariants
 //!

@@ -97,6 +97,7 @@ pub(crate) fn cluster(name: &str, program: Program) -> Vec<u8> {
         })),
         // Otherwise Envoy keeps calling a preferred zone whose instances refuse connections. gRPC needs no ejection for
         // that, and grpc-java would eject instances for the errors of the application.
+        // With its defaults, Envoy ejects an endpoint for 30 s after five consecutive server or connection errors.
         outlier_detection: (program == Program::Proxy).then(|| message!(OutlierDetection {
             max_ejection_percent: Some(uint32(100)),
             // Ejection by success rate is on by default.

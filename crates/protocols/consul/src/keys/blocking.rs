@@ -1,4 +1,6 @@
 //! Blocking queries for keys and sessions. Their indexes follow from the replicated state alone.
+//!
+//! The revocation of a token does not wake its queries. They fail at the next change, or at the end of their wait.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 

@@ -1,4 +1,6 @@
 //! `/v1/session/`.
+//!
+//! A session ends with a check or an external node that it depends on, even if another token fails or removes it.
 
 use std::sync::Arc;
 

@@ -1,4 +1,7 @@
 //! The members of the cluster, as the servers of Consul.
+//!
+//! A follower shows all members as alive: only the leader contacts them.
+//! Changes of members wake no blocking query.
 
 use std::{collections::BTreeMap, sync::Arc};
 
