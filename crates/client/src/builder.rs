@@ -158,7 +158,7 @@ impl Builder {
     }
 
     /// As [`token`](Self::token), with a token from a file. It is read when the client is built, and every second while
-    /// the client is in use, so that it can be replaced without a restart.
+    /// the client is in use, so that it can be replaced without a restart. Revoke the old token some seconds later.
     #[must_use]
     pub fn token_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.token = Some(TokenSource::File(expand_home(path)));
@@ -185,7 +185,8 @@ impl Builder {
     /// Whether to discover the other members through the cluster, and to send frequent writes to the leader. The
     /// default is `true`.
     ///
-    /// With `false`, the client only uses the configured endpoints.
+    /// With `false`, the client only uses the configured endpoints. To keep clients away from the voters, also give
+    /// them the learners as endpoints, in random order.
     #[must_use]
     pub fn discover(mut self, discovers: bool) -> Self {
         self.discovers = discovers;

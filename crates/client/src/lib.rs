@@ -36,6 +36,9 @@
 //! It uses the first cluster that responds, and rejects responses from other ones. A cluster that is restored from a
 //! snapshot has a new id. The client then switches to it automatically, see [`Builder::cluster_id`].
 //!
+//! Renewals and watches share one connection to a random member, and other requests follow them. Clients connect to the
+//! addresses that members advertise: behind proxies, set `advertise_client` of each member to the address of its proxy.
+//!
 //! # Register and resolve
 //!
 //! ```no_run
@@ -179,6 +182,20 @@
 //! All of them acknowledge the revisions that they have applied, so that writes can wait for them: see
 //! [`Client::with_propagation`]. Members send a progress marker every three seconds, see
 //! [`Builder::progress_interval`]. [`Builder::client_id`] sets the name of the client for operators.
+//!
+//! Close watchers, caches and channels before the process exits. Otherwise such writes wait up to 15 s for them.
+//!
+//! # Other tasks
+//!
+//! | To | use |
+//! |---|---|
+//! | apply several writes in one revision, all or none | [`Client::write_atomic`], [`Session::write_atomic`] |
+//! | give a write a condition | [`Client::with_precondition`], [`Write::if_revision`], [`Write::if_absent`] |
+//! | register on behalf of other processes | [`Client::grant_unguarded_lease`], [`Client::renew`] |
+//! | find out why an instance is missing | [`Client::explain`] |
+//! | read callers and the timeline | [`Client::callers`], [`Client::timeline`], [`Client::resolve_at`] |
+//! | set or overrule the minimum of instances | [`Client::set_min_available`], [`Client::forced`] |
+//! | manage access and quotas | [`Client::create_token`], [`Client::put_role`], [`Client::set_quota`] |
 //!
 //! # TLS
 //!

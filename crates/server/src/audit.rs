@@ -1,5 +1,7 @@
 //! The audit file: a thread writes a line for each record of the registry.
 //!
+//! Lines are not synced one by one, so a power failure can lose the last half minute.
+//!
 //! # Invariants
 //! * No record is dropped while the process runs. While the file cannot be written, the registry rejects the requests
 //!   that need a record.

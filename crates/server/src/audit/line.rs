@@ -12,7 +12,12 @@ const ADMINISTRATOR: &str = "administrator";
 /// The value of `result` for a request that succeeded.
 const OK: &str = "ok";
 
-/// A record, as `docs/operate/monitoring.md` describes it.
+/// A line of the audit file. A batch has one for each item.
+///
+/// `time` is the start of the execution, in UTC. `token` is the id of the token, valid or not, and `certificate` the
+/// subject of the client certificate. The port in `address` is 0 if a trusted proxy has not named it. `target` begins
+/// with `force` for a forced write, and is the missing permission for a refusal. `result` is `ok` with a `revision`, or
+/// a reason with a `message`; `OUTCOME_UNKNOWN` includes requests that the client cancelled.
 #[derive(Debug, Serialize)]
 struct Line<'a> {
     time: &'a str,

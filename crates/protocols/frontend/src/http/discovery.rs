@@ -1,5 +1,7 @@
 //! Targets for Prometheus, in the format of its [HTTP service discovery].
 //!
+//! The list is read in pages, so an instance that gets another name or id meanwhile can be missing from one response.
+//!
 //! [HTTP service discovery]: https://prometheus.io/docs/prometheus/latest/http_sd/
 
 use std::collections::BTreeMap;

@@ -2,6 +2,28 @@
 //!
 //! There are two families of routes. Those with service and version in the path are for programs that register
 //! themselves and send heartbeats. The others take and return lists of services, and call their instances.
+//!
+//! | Route | Request | Response |
+//! |---|---|---|
+//! | `POST {service}/{version}/register` | `address`, `port`; optionally `ttlMs`, `healthy` | `success` |
+//! | `GET {service}/{version}/getaddresses` | – | `addresses`, such as `["10.0.0.1:8080"]` |
+//! | `GET {service}/{version}/heartbeat` | with several instances: `id`, or `address` and `port` | `success` |
+//! | `POST register` | `name`, `address`, `version`; optionally `ttlMs` | `status`, `message` |
+//! | `GET query` | up to 64 `conditions` of `name`, `version`, `address`, `port` | `status`, `data` |
+//! | `GET invoke` | a condition as `service_metadata` | `status`, `data` |
+//! | `GET dispatch` | up to 64 conditions as `service_metadata_list` | `status`, `response_list` in that order |
+//! | `POST aggregate` | objects as `response_list` | `status`, `data` with the list of values of each key |
+//!
+//! All but `getaddresses` also accept `POST`. Errors have `"success": false` in the first family, with status 404 if no
+//! instance matches, and `"status": "error"` in the second, also for a failed call within a `dispatch`.
+//!
+//! The id of an instance is its address, so another version at that address replaces it. Without `ttlMs`, it needs a
+//! heartbeat every 30 s in the first family, and stays until it is deregistered in the second.
+//!
+//! `invoke` and `dispatch` need `allow_invoke`, and call only available instances in networks that may be probed. They
+//! send `path`, `method` and `body`, by default `GET /` or `POST /` with a body, and forward only the headers
+//! `traceparent` and `tracestate`. A status outside of 200 to 299 is an error, also a redirect. A call has 5 s, and
+//! 1 MiB each for its request and its response. All responses of a `dispatch` have 16 MiB, or 32 MiB as JSON.
 
 mod address;
 mod calls;

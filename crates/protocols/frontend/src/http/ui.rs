@@ -1,4 +1,22 @@
 //! The web interface: static files that use the HTTP API.
+//!
+//! The files in `crates/protocols/frontend/ui` are ES modules without a build step or dependencies. The binary embeds
+//! only those that this module lists.
+//!
+//! | Folder | Content |
+//! |---|---|
+//! | `pages` | describes each page from its resources |
+//! | `actions` | the dialogs that change something |
+//! | `data` | reads resources, and derives states and permissions |
+//! | `catalog` | the worker that watches and searches all instances |
+//! | `view`, `style` | the shared components, and the updates of the document |
+//!
+//! | Command | Effect |
+//! |---|---|
+//! | `.ci/javascript` | checks the format, the lints and the types |
+//! | `tests/browser/node_modules/.bin/biome check --write` | formats the scripts |
+//! | `tests/browser/run [WORD…]` | runs the tests in Chromium against `target/debug/quorate`; one needs nginx |
+//! | `docs/images/screenshot target/debug/quorate` | takes the picture for the README again |
 
 use axum::response::{IntoResponse, Redirect, Response};
 use http::{
