@@ -3,6 +3,17 @@
 //!
 //! Queries all known members concurrently. Members that do not respond do not prevent the start: otherwise a cluster
 //! could never start again after all its members were down.
+//!
+//! # Undetected losses
+//!
+//! A disk can lose synced data and leave consistent files. The watermark of the log reveals that only if it is ahead of
+//! the remaining log. Otherwise acknowledged writes can be lost, which guarantee G1 does not cover, in these cases:
+//!
+//! - All members that have led have restarted. Only they have acknowledged positions, and only in memory.
+//! - The member reaches none of them. It starts, and can vote together with others that do not know its position.
+//! - The member appended the entries as the leader, and so acknowledged them to no other member.
+//! - The member has not restarted since the loss. Its earlier acknowledgements still count.
+//! - Its stored vote has a later term than the acknowledgement. The entries then count as truncated by a later leader.
 
 use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 

@@ -36,19 +36,24 @@ pub struct ResumePoint {
 /// Why a watcher gets the whole state again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ResetReason {
-    /// The subscription is new.
+    /// The subscription is new. A resumed one also counts as new if the watcher may read only a part of its scope, and
+    /// any role has lost a rule or any token was revoked since its revision.
     New,
-    /// Changes since the watcher's revision are no longer available.
+    /// Changes since the watcher's revision are no longer available. A member retains a limited history, and nothing
+    /// from before its start or the last snapshot that it installed.
     Compacted,
     /// The watcher's revision is of another epoch.
     Epoch,
     /// The cluster has not reached the watcher's revision.
     Ahead,
-    /// The watcher reads too slowly.
+    /// The history dropped changes before the watcher read them: it reads too slowly, or large entries took more than
+    /// three quarters of the history.
     Slow,
     /// The member has installed a snapshot.
     Installed,
-    /// One revision has more changes than are sent individually.
+    /// One revision has more changes than are sent individually: more than 16,384 instances, or more than fit into the
+    /// queue of the hub. That resets the watches of the changed services. An override of a zone or a guard that covers
+    /// so many instances resets all watches that it can affect.
     Large,
 }
 

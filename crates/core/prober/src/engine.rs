@@ -333,7 +333,8 @@ fn defer_failure(state: &mut TargetState, random_delay: &mut RandomDelay, now: D
     }
 }
 
-/// The time between two probes of a target.
+/// The time between two probes of a target. It is at most [`UNKNOWN_INTERVAL`] while the health is unknown, or while a
+/// starting instance fails, so that an instance that starts slowly passes soon after it is ready.
 fn probe_interval(state: &TargetState, now: Duration) -> Duration {
     let pace = state.target().check().pace;
     let health = state.target().current_health();

@@ -4,6 +4,8 @@
 //! "unused". The member that responds merges the records of all members, in pages that are ordered by a hash of the
 //! caller, so that a merge needs no state between pages. Missing services have a small table of their own, so that
 //! invented names displace no real caller.
+//!
+//! The read of one instance by its id is not counted. The records of a removed member vanish without a notice.
 
 pub(crate) mod caller_list;
 pub(crate) mod counting;

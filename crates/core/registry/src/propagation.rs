@@ -8,6 +8,13 @@
 //! A client that cannot acknowledge delays a write for a fixed time, see [`quorate_model::client_bounds`]: each member reports its
 //! disconnected sessions and the caches of its clients until their bounds are over, and a member that is silent or has
 //! restarted counts for the longest bound in the cluster.
+//!
+//! After a successful barrier, only these clients can still use the old state:
+//!
+//! - Clients that have been out of reach for longer than their bound, and the clients of such members.
+//! - Clients that cache for longer than their bound, poll over HTTP or gRPC, or have yet to apply the response to a
+//!   blocking query of the Consul API.
+//! - An xDS client whose connection a proxy has closed, because it looks as if it had exited.
 
 mod barrier;
 mod caches;

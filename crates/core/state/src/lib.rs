@@ -11,7 +11,8 @@
 //! - A command that changes nothing has no event and changes no revision.
 //! - A clone costs O(1) and never changes. Readers use it as their view.
 //! - A requested availability (draining, disabled) lasts until the next request or deregistration. Neither a repeated
-//!   registration, nor a new incarnation, nor a takeover makes an instance available again.
+//!   registration nor a restart with the same owner and address makes an instance available again. From feature level 5
+//!   on, the registration of another host with the same id does.
 //! - A drain, disable or override of an operator never lowers the available instances of a service below its minimum,
 //!   unless it is forced.
 //! - A write with a request key takes effect once. While its outcome is retained, a retry gets that outcome without any

@@ -7,6 +7,7 @@
 //! - A full store evicts by max-min fairness: among teams, then among the services and the keys of each namespace, then
 //!   among names. Rewritten frames keep their ranges, so evicted events are not fetched again.
 //! - Events expire only when a newer event confirms their age, so that one wrong clock erases nothing.
+//! - New events are not synced, so a power cut of all members can leave a permanent gap.
 
 mod batch;
 mod codec;

@@ -1,6 +1,7 @@
 //! The scopes whose changes the history lacks, each with its last such revision.
 //!
 //! They have a limit of their own, so that a team that keeps changing a large node displaces no changes of other teams.
+//! Beyond that limit, a resumed watch of an unchanged service can be reset too, if a merged scope covers its name.
 
 use std::{cmp::Reverse, mem};
 

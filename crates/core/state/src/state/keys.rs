@@ -113,6 +113,8 @@ impl State {
     }
 
     /// The holders of the old cluster may still be working, also those of locks that are newer than the snapshot.
+    /// So no lock is granted for the longest delay that the snapshot records, and at least 1.05 times the default TTL.
+    /// That does not cover a longer TTL that was first used after the snapshot.
     pub(super) fn break_all_locks(&mut self) {
         if self.feature_level >= old_rules::KEYS {
             self.keys.delay_all(self.log_time);

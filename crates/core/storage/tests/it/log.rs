@@ -260,7 +260,7 @@ fn watermark_is_written_under_load_and_when_idle() {
     let hook = Fatals::default().hook();
     let Storage { log, mut writer, .. } = disk.open(identity(), &injected, &hook).unwrap();
     append(&log, &mut writer, 0..3);
-    // Not written yet: in this interval a shortened log is not detected, as guarantees.md states.
+    // Not written yet: in this interval a shortened log is not detected.
     assert_eq!(writer.step(), Step::Idle(Some(WATERMARK_INTERVAL)));
     clock.advance(WATERMARK_INTERVAL);
     assert_eq!(writer.step(), Step::Worked);

@@ -1,4 +1,8 @@
 //! Lets leases lapse that were not renewed in time, while this member leads and has all acknowledged renewals.
+//!
+//! No lease lapses while requests of a majority do not arrive at this member, and for [`GRACE`] afterwards.
+//! After a sick leader has handed over, none lapses for 5 s, in which clients move to another member.
+//! The 3 s in the bound of guarantee G4 cover one period without a leader. Several such periods add up.
 
 use std::time::Duration;
 
