@@ -3,9 +3,11 @@
 # The chart ignores `global`, and `enabled`, which is for the `condition` of a parent.
 
 # Replaces the release name in names and labels, for several aliases in one parent. Another name is another cluster.
+# Names begin with `quorate`. One with dots or of more than 47 characters gets a hash: Helm prints the addresses.
 instance: ""
 
 # The number of members: 1, 3, 5 or 7. Change it here, never with `kubectl scale`.
+# Scaling restarts no member. A shrink fails without a change if a remaining member is silent: see the Job `…-shrink`.
 replicas: 3
 
 image:
@@ -17,6 +19,7 @@ image:
   pullSecrets: []
 
 # Keys of docs/reference/configuration.md, such as `log_format: json`. A change restarts the members one at a time.
+# To verify the certificates of clients, set `tls_client_ca_file: /etc/quorate/tls/ca.crt`.
 settings: {}
 
 # "[::]" if pods have only IPv6 addresses.
@@ -38,6 +41,7 @@ service:
 clusterSecret: ""
 
 # Makes TLS optional, and leaves access open: every pod can then change everything. A closed cluster still needs tokens.
+# Without TLS and a token, the host name of an Ingress must be in `settings.allowed_hosts`.
 insecure: false
 
 # Only members may connect to the peer port, and everyone to the other ports. Policies add up, so turn this one off if
@@ -46,6 +50,7 @@ networkPolicy:
   enabled: true
 
 # Your own certificates, instead of those from the cluster secret: Secrets with the keys tls.crt, tls.key and ca.crt.
+# Members use a changed Secret after about a minute, without a restart.
 tls:
   # For the client port, the Consul API and the Eureka API.
   serverSecret: ""
@@ -69,6 +74,8 @@ logins:
 
 # Each `tokenSecret` below has the key `token`. A Job stores this token in Quorate, with a role of its own.
 # Without one, the chart generates the token, unless you set access.adminSecret.
+# After changing such a Secret, run `helm upgrade` at once: members refuse the new token until then.
+# A pod with your own token needs a restart to trust a new CA.
 
 dns:
   enabled: false
@@ -139,6 +146,7 @@ sync:
   # Stops the sync, and removes its imports and exports.
   purge: false
   # Installs no members, but only the sync, for a Quorate cluster that runs elsewhere.
+  # On a release that has members, this deletes their pods, and keeps their volumes.
   only: false
   # With `only`: a Secret whose key credentials.json has a credentials file of that cluster.
   credentialsSecret: ""
@@ -171,6 +179,7 @@ mirrors: {}
 #      # For the other registry: a Secret whose key credentials.json has a credentials file of Quorate.
 #      credentialsSecret: ""
 #      # Or Secrets with the keys token, ca.crt, and tls.crt and tls.key.
+#      # Restart the pod after a change of the CA or the certificate.
 #      tokenSecret: ""
 #      caSecret: ""
 #      certSecret: ""
@@ -180,11 +189,14 @@ mirrors: {}
 #      requests: {cpu: 50m, memory: 128Mi}
 
 # Objects for the Prometheus Operator. `labels` are those by which your Prometheus selects them.
+# The jobs are NAME.NAMESPACE, such as quorate.registry, and the same after `sync-` and `mirror-`.
 serviceMonitor:
   enabled: false
   labels: {}
   interval: 15s
   tokenSecret: ""
+# The alerts of alerts.yml, QuoratePodMissing and QuorateAllPodsMissing. The sync adds QuorateSyncNotCurrent, when
+# imports are about to lapse, and QuorateSyncWritesFail.
 prometheusRule:
   enabled: false
   labels: {}

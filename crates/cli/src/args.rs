@@ -98,9 +98,16 @@ pub(crate) use xds::{BootstrapArgs, BootstrapVerb, EnvoyArgs, GrpcArgs, Language
 /// The help heading of the global options.
 const GLOBAL: &str = "Global options";
 
-const EXIT_CODES: &str = "Exit codes: 0 success, 1 rejected or failed, 2 invalid usage, 3 not found, \
-                          4 unavailable or timed out, 5 outcome unknown, 6 lock lost, \
-                          7 below the minimum of available instances.";
+const EXIT_CODES: &str = "\
+Exit codes:
+  0  Success.
+  1  Refused or failed. After an invalid response, a change may have been made.
+  2  Invalid usage. Nothing was sent.
+  3  The service, instance, key or other object does not exist.
+  4  Unavailable, without effect. With --wait, the change may be made but not yet propagated.
+  5  Outcome unknown: the change may have been made.
+  6  `lock run` has lost its lock.
+  7  Too few instances would stay available. Nothing was changed.";
 
 /// A clustered service registry.
 #[derive(Debug, Parser)]
@@ -117,8 +124,8 @@ pub(crate) struct Cli {
 pub(crate) struct GlobalArgs {
     /// Client addresses of members, tried in this order.
     ///
-    /// The default is those of the credentials, or a server on this machine and then the members of `quorate dev`. With `https://`, the connections use
-    /// TLS.
+    /// The default is those of the credentials, or a server on this machine and then the members of `quorate dev`.
+    /// With `https://`, the connections use TLS. The default port is 7300.
     #[arg(
         long,
         global = true,
@@ -138,6 +145,8 @@ pub(crate) struct GlobalArgs {
     #[arg(long, global = true, help_heading = GLOBAL, env = "QUORATE_CONTEXT", value_name = "NAME")]
     pub(crate) context: Option<String>,
     /// The output format.
+    ///
+    /// Scripts should use JSON, whose keys are stable; ids above 2^53 are strings there. Errors are one line on stderr.
     #[arg(long, short, global = true, help_heading = GLOBAL, value_enum, default_value_t)]
     pub(crate) output: OutputFormat,
     /// The timeout of a request, including retries, such as `500ms`, `1.5s` or `1m30s`.
@@ -178,6 +187,10 @@ pub(crate) enum OutputFormat {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
     /// Run a node.
+    ///
+    /// At SIGTERM or SIGINT, it transfers leadership and completes its requests, within 15 s; a second signal ends it
+    /// at once. It ignores SIGHUP, SIGUSR1 and SIGUSR2, and logs to stderr. Exits with 2 if the configuration is
+    /// invalid.
     Server(Box<ServerArgs>),
     /// Run a local cluster for development.
     ///
@@ -188,6 +201,11 @@ pub(crate) enum Verb {
     /// Store the options of clusters, and switch between them.
     ///
     /// The contexts are in `~/.config/quorate/contexts.toml`, or in the file that `QUORATE_CONTEXTS_FILE` names.
+    /// The file has only the paths of secrets. `XDG_CONFIG_HOME` replaces `~/.config`.
+    ///
+    /// Flags take precedence, then --context, then variables, then the current context. With other endpoints or
+    /// credentials, from a flag or a variable, the current context does not apply at all, so that its token never
+    /// reaches another cluster. Neither does `QUORATE_CONTEXT` with one of these flags.
     Context(ContextArgs),
     /// Save, inspect or restore snapshots of the cluster state.
     Snapshot(SnapshotArgs),
@@ -202,6 +220,9 @@ pub(crate) enum Verb {
     /// Configure or list the xDS clients: Envoy and gRPC.
     Xds(XdsArgs),
     /// Run benchmarks.
+    ///
+    /// They need a cluster that accepts plain text without a token, and remove their data. Do not use one in
+    /// production.
     Bench(BenchArgs),
     /// Print a shell completion script.
     Completion(CompletionArgs),
@@ -220,6 +241,13 @@ pub(crate) enum ClientVerb {
     ///
     /// Registers the instance when its port accepts connections, or its checks pass. At SIGTERM, SIGINT or SIGQUIT it
     /// drains the instance, waits, and then passes the signal on. Exits with the code of the command.
+    ///
+    /// A second stop signal ends the wait, and other signals, such as SIGHUP, are passed on at once. If no member
+    /// responds, the command gets the signal within 3 s. Ctrl-C reaches it before the drain. Processes that outlive the
+    /// command are ended, and on Linux so is the command if this process is killed.
+    ///
+    /// The checks run on this host: three failures make the instance critical, and one success makes it pass. A taken
+    /// id or a refused token is reported and retried, and never stops the command. The token needs `register`.
     Run(Box<RunArgs>),
     /// Keep the services in a directory of files registered.
     ///
@@ -227,6 +255,23 @@ pub(crate) enum ClientVerb {
     ///
     /// Reads TOML files, and the JSON and HCL files of Consul, again after each change. When the agent is stopped, the
     /// instances stay registered until their TTL has passed.
+    ///
+    /// A file has `service` or `services`, with the fields `name`, `id` (by default the name), `address`, `port`,
+    /// `tags`, `meta`, `namespace`, `protocol`, `version`, `region`, `zone`, `weight`, and up to 8 `checks`. Consul's
+    /// `weights` and `locality` also work. A service is registered when each of its checks has a result.
+    ///
+    /// A check has one of `http`, `tcp`, `grpc`, `args` and `ttl`. It needs an `interval` of 1s to 1h, except with
+    /// `ttl`. The `timeout` is 10s by default, and 30s for `args`. `success_before_passing` and
+    /// `failures_before_critical` are 1 to 10, by default 1. `id` or `name` names the check, by default after its kind.
+    /// An `http` check follows redirects unless it has `disable_redirects`, and trusts the CAs of the system or of
+    /// `SSL_CERT_FILE`. A `ttl` check has its `status`, by default critical, until the first report. A check outside of
+    /// a service applies to that of its `service_id`, or else to all.
+    ///
+    /// Unknown fields, `kind`, `proxy`, `socket_path` and other kinds of checks make a file invalid. Consul's other
+    /// fields, such as `connect`, `token` and `deregister_critical_service_after`, are ignored with a note.
+    ///
+    /// To remove a service, delete its file: the agent repeats a registration that an operator removes. Exits with 2 if
+    /// a file is invalid at the start, and with 1 if another agent has the directory.
     Agent(AgentArgs),
     /// Deregister an instance.
     ///
@@ -239,6 +284,7 @@ pub(crate) enum ClientVerb {
     /// Apply several writes atomically.
     ///
     /// All writes take effect, or none.
+    /// For example, `[["deregister", "web", "--id", "a"], ["enable", "web", "--id", "b", "--if-revision", 42]]`.
     Batch(BatchArgs),
     /// List the available instances of a service.
     ///
@@ -317,6 +363,7 @@ pub(crate) enum ClientVerb {
     /// Show the health and the problems of all members.
     ///
     /// The details are those of the first member that responds.
+    /// The verdict does not change the exit code: read `verdict` from `-o json`.
     Status(StatusArgs),
     /// List, add, remove or change the members of the cluster.
     Member(MemberArgs),
@@ -335,6 +382,7 @@ pub(crate) enum ClientVerb {
     /// Log in with the identity provider of your company.
     ///
     /// Later commands with the same endpoints use the login, unless they have a token, credentials or the secret.
+    /// They renew it if the provider gives refresh tokens.
     Login(LoginArgs),
     /// Forget the login for these endpoints.
     Logout,
@@ -349,8 +397,15 @@ pub(crate) enum ClientVerb {
     /// Set roles, issuers, quotas and service settings from files.
     ///
     /// It checks all files, and shows its plan before the first change.
+    /// If it is interrupted, repeat it.
+    ///
+    /// The tables are `roles.NAME` with `rules`, `issuers.NAME`, `quotas."PATTERN"` and `services."NS/SERVICE"`. The
+    /// keys of the last two are the flags of `quota set` and `service set`, with underscores; omitted ones are reset.
+    /// One file has `source = "NAME"`, a name that no other directory may use. Issuers need feature level 5.
     Apply(ApplyArgs),
     /// Write the files for `quorate apply`.
+    ///
+    /// They have all objects that the token may change: delete the files of other sources before you apply them.
     Export(ExportArgs),
 }
 

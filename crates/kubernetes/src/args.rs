@@ -16,6 +16,9 @@ use crate::objects::is_dns_label;
 const CLUSTER_NAME_LEN_MAX: usize = 40;
 
 /// Syncs services between Kubernetes and Quorate.
+///
+/// Exits with 2 for invalid flags, and with 1 for an unusable file or port, or a taken cluster name. --dry-run and
+/// --purge also exit with 1 if a request fails, while a running sync reports that and retries.
 #[derive(Debug, Parser)]
 #[command(name = "quorate-kubernetes", version)]
 #[command(group = ArgGroup::new("directions").args(["import", "export"]).required(true).multiple(true))]
@@ -24,21 +27,36 @@ pub(crate) struct Args {
     #[arg(long, value_name = "NAME")]
     pub(crate) cluster_name: ClusterName,
     /// Register the pods of the Services in this namespace that have the label quorate.io/sync=true.
+    ///
+    /// A pod gets up to 16 endpoints, and the metadata k8s-cluster, k8s-pod and k8s-node. Removing the label
+    /// deregisters the pods, and their state overrules a minimum of available instances. Without the annotation
+    /// quorate.io/main-port on the Service, the main port is the alphabetically first.
     #[arg(long, value_name = "NS", value_delimiter = ',', value_parser = parse_namespace)]
     import: Vec<NamespaceName>,
     /// Publish these services in the Kubernetes namespace of the same name: shop/db, shop/db* or shop/*.
+    ///
+    /// A name must be a lower-case DNS label that begins with a letter. An existing Service of another owner stays as
+    /// it is. A port gets the number that most instances use, and keeps it. IPv6 addresses get traffic only if the
+    /// Service has that IP family.
     #[arg(long, value_name = "NS/PATTERN", value_delimiter = ',')]
     pub(crate) export: Vec<ExportPattern>,
     /// The objects that represent an exported service.
+    ///
+    /// A service entry has no `addresses`, so Istio matches a TCP port by its number alone: let its DNS proxy allocate
+    /// addresses, or add them. The sync maintains only `ports` and `endpoints`.
     #[arg(long, value_name = "KIND", value_enum, default_value_t)]
     pub(crate) export_as: ExportKind,
     /// Let the Quorate cluster with this id replace the exports of an earlier one, such as after a restore.
     #[arg(long, value_name = "ID", value_parser = parse_cluster_id)]
     pub(crate) accept_cluster: Option<ClusterId>,
     /// Print the changes instead of making them, and exit.
+    ///
+    /// This cannot notice missing write permissions in Kubernetes, quotas, admission policies or a missing namespace.
     #[arg(long)]
     pub(crate) dry_run: bool,
     /// Remove all imports and exports of this cluster name in the given namespaces, release the name, and exit.
+    ///
+    /// Stop the sync first, or it creates everything again.
     #[arg(long)]
     pub(crate) purge: bool,
     /// Limit --purge to the exports that match --export, and keep the cluster name.
@@ -51,6 +69,8 @@ pub(crate) struct Args {
     #[arg(long, value_name = "TIME", default_value = "24h", value_parser = parse_duration)]
     pub(crate) keep_empty: Duration,
     /// The address for /livez, /readyz, /metrics and /problems.
+    ///
+    /// /readyz returns 200 while both sides are current and no request is denied, and otherwise 503 with the reasons.
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:7390")]
     pub(crate) listen: SocketAddr,
     /// The format of the log.

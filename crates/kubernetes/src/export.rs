@@ -45,6 +45,7 @@ use crate::{
 const RECHECK_MAX: Duration = Duration::from_hours(1);
 
 /// The holds of one namespace, which each step polls, and those of all, which share the 1,000 subscriptions of a client.
+/// Beyond them, `drain --wait` also fails for the other watched services of the namespace.
 const HOLDS_MAX: usize = 100;
 const ALL_HOLDS_MAX: usize = 500;
 

@@ -13,8 +13,10 @@ pub(crate) struct Problem {
 /// The label `reason` of the metric of problems.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reason {
+    /// A side does not respond, or its address or certificate is wrong.
     Unavailable,
     Denied,
+    /// A side rejects the request, such as for a quota, an admission policy or a missing CRD.
     Refused,
     /// The object has changed since it was read.
     Conflict,
@@ -22,10 +24,13 @@ pub(crate) enum Reason {
     ServerError,
     InvalidName,
     InvalidAddress,
+    /// A zone, a version or a UDP port is omitted, or a pod lacks the main port.
     InvalidValue,
     NoPorts,
     Limit,
+    /// An object or instance with this name belongs to another owner, and is not changed.
     Foreign,
+    /// An export is from another Quorate cluster, or an endpoint leads to another cluster.
     ClusterChanged,
 }
 

@@ -24,6 +24,9 @@ pub(crate) enum TokenVerb {
     /// `umask 077` before, or use `--out`: otherwise, other users may be able to read the file.
     Create(TokenCreateArgs),
     /// List the tokens with their last use, and without their secrets.
+    ///
+    /// Members keep the uses in memory: `none in 3 h` covers the time since the token was created or the latest member
+    /// started. `unknown` and `or later` mean that a member did not report its uses.
     List,
     /// Revoke a token. Members refuse it as soon as they have applied this, and end its streams.
     ///
@@ -129,6 +132,8 @@ pub(crate) struct RoleSetArgs {
     /// The name of the role.
     name: RoleName,
     /// The rules, each as one argument, such as "read default/*".
+    ///
+    /// A pattern is `NAMESPACE/SERVICE` or `NAMESPACE/KEY`. Each part may end with `*`.
     #[arg(required = true, value_name = "RULE")]
     rules: Vec<AnyRule>,
     /// Set the role even if that removes the last way to administer the cluster.

@@ -27,6 +27,7 @@ pub(crate) struct BatchArgs {
     /// A JSON file, or `-` for the standard input: a list of commands, each a list of its arguments.
     ///
     /// The commands are `register`, `deregister`, `drain`, `enable`, `disable` and `report`.
+    /// Up to 1,000 are allowed, within 64 KiB, and without --wait, --keep-alive, a whole host, and global options.
     file: PathBuf,
 }
 

@@ -9,6 +9,7 @@ pub(crate) struct ConditionArgs {
     /// Write only if the instance exists and has not changed after this revision, such as its `modifyRevision`.
     ///
     /// 0 is the same as --if-absent.
+    /// If a condition does not hold, the command changes nothing, and exits with 1.
     #[arg(long, value_name = "N")]
     if_revision: Option<u64>,
     /// Write only if the instance does not exist.

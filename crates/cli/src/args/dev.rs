@@ -30,6 +30,8 @@ pub(crate) struct DevArgs {
     #[arg(long, value_name = "ENGINE", default_value_t, conflicts_with = "memory")]
     pub(crate) storage_engine: StorageEngine,
     /// The base port. Members listen for clients from the next port on, and for peers 100 ports above that.
+    ///
+    /// The ports for the Consul API begin 1,200 above it, for DNS 1,300, and for Eureka 1,461: 8500, 8600 and 8761.
     #[arg(long, value_name = "PORT", default_value_t = 7300, value_parser = clap::value_parser!(u16).range(1..=i64::from(u16::MAX - PORTS)))]
     pub(crate) base_port: u16,
     /// Require TLS for all connections.

@@ -56,8 +56,14 @@ pub(crate) enum KeyVerb {
     /// If another client changes the key meanwhile, nothing is written, and the edited text stays in a file.
     Edit(KeyEditArgs),
     /// Write the keys of a file in the format of `consul kv export`, or the files of a directory.
+    ///
+    /// Checks all keys first, and deletes none. Up to 1,000 keys and 1 MiB are one transaction; repeat a larger import
+    /// if it is interrupted. Skips `.git`, `.hg`, `.svn` and `.DS_Store`, and rejects links that leave the directory.
     Import(KeyImportArgs),
     /// Print keys in the format of `consul kv export`, or write them to a directory.
+    ///
+    /// Reads one revision, without the keys that exist only while they are held. Warns if the token may read only a
+    /// part of the prefix, and exits with 1 if it may read nothing. The files of a directory lack the flags of keys.
     Export(KeyExportArgs),
     /// Show the size of the store, or change its settings.
     Store(KeyStoreArgs),
@@ -88,6 +94,8 @@ pub(crate) struct KeyWriteArgs {
 #[derive(Debug, Args)]
 pub(crate) struct KeyConditionArgs {
     /// Write only if the key has this revision. 0 requires that it does not exist.
+    ///
+    /// If a condition does not hold, the command changes nothing, and exits with 1.
     #[arg(long, value_name = "R")]
     if_revision: Option<Revision>,
     /// Write only while the key, or that of --lock, is held with this fencing token.

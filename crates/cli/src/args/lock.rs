@@ -24,6 +24,13 @@ pub(crate) enum LockVerb {
     ///
     /// The command finds the fencing token in `QUORATE_LOCK_TOKEN`, and the key in `QUORATE_LOCK_KEY`. Exits with the
     /// code of the command, and ends its remaining children. If the lock is lost, ends the command too, and exits with 6.
+    ///
+    /// Signals are passed on, and the lock is held until the command and its children have stopped. Processes are ended
+    /// with SIGTERM, and after 1 s with SIGKILL, even those under `setsid` or `nohup`. Other systems than Linux end
+    /// only the command itself, and not if this process is killed or paused. The exit code is 128 plus the number of a
+    /// signal that ends the command, 127 if it is missing, and 126 if it cannot run.
+    ///
+    /// A nested `quorate` inherits no flags, so select the cluster and the namespace with variables.
     Run(LockRunArgs),
     /// List the keys that are held.
     List(LockListArgs),

@@ -17,11 +17,21 @@ pub(crate) enum MigrateVerb {
     /// Report what moves unchanged, what needs a step, and what cannot move.
     ///
     /// Only reads Consul, and needs no cluster. Exits with 0 only if nothing blocks, and the token sees everything.
+    ///
+    /// The verdict `moves` needs no action, and `step` has advice to follow. `blocks` cannot move as it is. `unseen`
+    /// means that the token may not see it, or that the address is no server. `-o wide` lists up to 1,000 names.
     Check(MigrateSource),
     /// Copy keys, prepared queries, policies as roles, and tokens with their secrets.
     ///
     /// Writes to the cluster of the global options, deletes nothing, and can be repeated. Exits with 0 only if nothing
     /// blocks, and the token sees everything.
+    ///
+    /// The verdicts are those of `check`, `copied`, and `present` for what was there. After `blocks`, the rest is still
+    /// copied, unless the advice says otherwise. A token is skipped if it would gain what one of its rules denies. No
+    /// key is written unless all fit, and a held key is copied without its lock. Needs feature level 4.
+    ///
+    /// Keys in the namespace `consul-migration` record the writes, so that later copies keep the changes, deletions and
+    /// revocations in Quorate. Delete these keys to start afresh.
     Copy(MigrateCopyArgs),
 }
 

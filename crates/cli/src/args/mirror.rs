@@ -25,6 +25,7 @@ pub(crate) enum MirrorVerb {
     ///
     /// One side is the cluster of the global options, and the other that of --from or --to. Runs until it is stopped,
     /// and then keeps the copies.
+    /// Prints a line on stdout when the copies of a namespace are first current.
     Run(Box<MirrorRunArgs>),
     /// List the origins of the copies in the cluster, with the time since their last renewal.
     List,
@@ -37,6 +38,8 @@ pub(crate) struct MirrorRunArgs {
     /// The origin of the copies, such as the name of the source: 1 to 32 of a-z, 0-9 and -.
     pub(crate) name: OriginName,
     /// Copy from this registry: endpoints of Quorate, `consul://HOST:PORT` or `consul+https://HOST:PORT`.
+    ///
+    /// The default ports of Consul are 8500, and 8501 with TLS.
     #[arg(long, value_name = "ADDRESS", value_parser = RemoteAddress::parse, conflicts_with = "to")]
     pub(crate) from: Option<RemoteAddress>,
     /// Copy to this registry, written as for --from.

@@ -151,6 +151,8 @@ pub(crate) struct ServiceSetArgs {
     /// The service, which need not have instances.
     pub(crate) service: ServiceName,
     /// The share of the leases that may lapse at once before the service is guarded, such as `20%`.
+    ///
+    /// The default is 15%.
     #[arg(long, value_parser = parse_share, value_name = "PERCENT", group = "setting")]
     guard_share: Option<GuardShare>,
     /// The recommended TTL of leases for instances of the service, such as `30s`.

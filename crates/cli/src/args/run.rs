@@ -50,6 +50,8 @@ pub(crate) struct RunArgs {
     #[arg(long, value_name = "TIME", value_parser = wait_time, default_value = "80s")]
     pub(crate) wait_timeout: Propagate,
     /// The time from then until the command gets the signal: for running requests, and for clients with other caches.
+    ///
+    /// Give it 5s for clients that use blocking queries of the Consul API.
     #[arg(long, value_name = "TIME", value_parser = stop_delay, default_value = "2s")]
     pub(crate) stop_delay: Duration,
     /// The program and its arguments.

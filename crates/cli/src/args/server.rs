@@ -66,6 +66,8 @@ pub(crate) struct ServerArgs {
     bootstrap: bool,
     /// Unless peers or join is configured, run a cluster of one with its secret in the data directory, and its peer
     /// port on loopback. The container image starts with this flag.
+    ///
+    /// The secret is the file `quorate.secret` there. No snapshot contains it: copy it into a restored directory.
     #[arg(long)]
     standalone: bool,
     /// Join the cluster of the members with these peer addresses. Ignored by a node that has data.

@@ -21,6 +21,8 @@ pub(crate) enum SnapshotVerb {
     /// Save the state of the whole cluster, including all namespaces, to a file.
     ///
     /// With `--data-dir`, save the state of a stopped member instead; no cluster is needed.
+    /// Otherwise the snapshot has every write that was acknowledged before, and --timeout limits only the time until
+    /// its first bytes. A snapshot of newer members may need their version for `inspect` and `restore`.
     Save(SaveArgs),
     /// Verify a snapshot file, and show its contents.
     ///
@@ -51,10 +53,14 @@ pub(crate) struct SaveArgs {
     #[arg(long, value_name = "FILE", conflicts_with = "data_dir")]
     pub(crate) config: Option<PathBuf>,
     /// Keep running, and save a snapshot to the directory FILE at this interval, such as `6h`.
+    ///
+    /// The directory must exist. A failure is logged, and retried after a minute.
     #[arg(long, value_name = "TIME", requires = "keep", conflicts_with_all = ["force", "data_dir"])]
     #[arg(value_parser = duration::parse_interval)]
     every: Option<Duration>,
     /// With `--every`: the number of snapshots to keep. Older ones are deleted.
+    ///
+    /// Only files named like `quorate-20261224T060000Z.snapshot` are deleted, and never the newest of a cluster.
     #[arg(long, value_name = "N", requires = "every", value_parser = value_parser!(u16).range(1..))]
     keep: Option<u16>,
 }
@@ -81,6 +87,8 @@ pub(crate) struct RestoreArgs {
     /// The snapshot file, or the directory of `save --every` for its newest one.
     pub(crate) file: PathBuf,
     /// The data directory to create.
+    ///
+    /// It must be empty or missing, and not a mount point. If a restore was killed, delete `DIR.restoring`.
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: PathBuf,
     /// The storage engine of the raft log: `sled` or `segments`.

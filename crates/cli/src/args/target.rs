@@ -15,6 +15,8 @@ pub(crate) struct TargetArgs {
     #[arg(long, required_unless_present = "address")]
     id: Option<InstanceId>,
     /// All instances that have an endpoint with this IP address or host name.
+    ///
+    /// The copies of mirrors are skipped: only an override changes them.
     #[arg(long, value_name = "HOST", value_parser = Address::from_input, conflicts_with_all = ["id", "if_revision", "if_absent"])]
     pub(crate) address: Option<Address>,
     /// The instances at --address in all namespaces.

@@ -42,9 +42,13 @@ pub(crate) struct EventsArgs {
     #[arg(long)]
     expand: bool,
     /// The maximum number of past events. By default, the newest 1,000, with --since 100,000, or all of --revision.
+    ///
+    /// JSON has `truncated` if there may be more.
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=i64::from(LIMIT_MAX)))]
     limit: Option<u32>,
     /// Keep printing new events, each on one line.
+    ///
+    /// Continues at another member after a failure. In JSON, missing events appear as a line with the `kind` `gap`.
     #[arg(long, short, conflicts_with_all = ["until", "revision"])]
     pub(crate) follow: bool,
 }

@@ -22,6 +22,9 @@ pub(crate) enum TlsVerb {
     /// Only `tls issue` needs `ca-key.pem`. Keep it off the servers. Existing files are never replaced.
     Ca(TlsCaArgs),
     /// Issue a certificate by the authority that `tls ca` has created.
+    ///
+    /// Writes the key beside it, as `NAME-key.pem`. The authority may come from another tool, with a PKCS#8 key without
+    /// a password.
     Issue(TlsIssueArgs),
     /// Show names, issuer, usage and expiry of the certificates in a file.
     Show(TlsShowArgs),

@@ -39,6 +39,7 @@ pub(crate) struct WatchArgs {
     /// each change.
     ///
     /// A change is acknowledged when the command has succeeded. A command that fails is repeated.
+    /// It runs in `/bin/sh`, never concurrently. Its input is one line with `epoch`, `revision` and `instances`.
     #[arg(long, value_name = "COMMAND", conflicts_with_all = ["from", "loads", "progress", "count"])]
     pub(crate) exec: Option<OsString>,
     /// Kill the command of --exec after this time, and repeat it.

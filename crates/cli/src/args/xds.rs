@@ -65,9 +65,13 @@ pub(crate) struct BootstrapArgs {
 #[derive(Debug, Args)]
 pub(crate) struct EnvoyArgs {
     /// The IP address and port at which Envoy accepts requests.
+    ///
+    /// Envoy does not authenticate them, and sets no time limit for them.
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:10000")]
     pub(crate) listen: SocketAddr,
     /// The IP address and port of Envoy's admin interface. By default it has none.
+    ///
+    /// It shows the token in `/config_dump`, without authentication.
     #[arg(long, value_name = "ADDR")]
     pub(crate) admin: Option<SocketAddr>,
     /// Load only these services in advance, such as `pay*` or `shop/*`; may be repeated.

@@ -1,4 +1,7 @@
 //! The owner and the secret of an agent's leases at each address.
+//!
+//! Instance ids contain only the host name, so a clone with the same name takes the ids of the original at their lapse.
+//! With the same machine id, it takes them after one missed renewal, because a move looks the same.
 
 use std::{os::unix::ffi::OsStrExt as _, path::PathBuf, time::Duration};
 
