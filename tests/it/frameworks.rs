@@ -22,8 +22,8 @@ macro_rules! frameworks {
 frameworks! {
     spring_4_consul: "consul-programs.md", "Spring Cloud Consul";
     spring_3_consul: "consul-programs.md", "Spring Cloud Consul";
-    spring_4_eureka: "eureka.md", "Spring Cloud Netflix";
-    spring_3_eureka: "eureka.md", "Spring Cloud Netflix";
+    spring_4_eureka: "from-eureka.md", "Spring Cloud Netflix";
+    spring_3_eureka: "from-eureka.md", "Spring Cloud Netflix";
     grpc_java: "xds.md", "grpc-java";
     go_kit: "consul-programs.md", "Go";
 }

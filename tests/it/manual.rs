@@ -1,16 +1,15 @@
 //! The examples in README.md and in `docs` work.
 //!
-//! Commands in `sh` blocks are executed against a small cluster, in the order of the page. Commands after a prompt in a
-//! `console` block need another environment, so that they are only parsed. The same applies to commands in code spans.
+//! The `sh` blocks of a page are [executed](scripts). Commands after a prompt in a `console` block need another
+//! environment, so that they are only parsed. The same applies to commands in code spans.
 
 mod reference;
 mod rust_examples;
+mod scripts;
 mod shell;
 
-use std::fs;
-
 use futures::{StreamExt as _, stream};
-use quorate_tests::{Cluster, Finished, run_with};
+use quorate_tests::{Finished, run_with};
 
 use quorate_tests::{tree, tree::Offences};
 use shell::{Command, Kind, commands};
@@ -24,15 +23,12 @@ const CLOSED: &str = "127.0.0.1:1";
 /// The number of commands that are parsed concurrently.
 const CONCURRENT_COMMANDS: usize = 8;
 
-/// The directory in which the examples save backups.
-const BACKUPS: &str = "/backup/";
-
 #[tokio::test]
 async fn examples_of_the_manual_are_accepted_by_the_command_line() {
     let files = tree::files("md");
     // The changelog describes earlier versions as well.
     let files = files.iter().filter(|file| file.path != "CHANGELOG.md");
-    let shown = files.flat_map(commands).filter(|it| it.kind != Kind::Executed);
+    let shown = files.flat_map(commands);
     let checks = shown.map(async |command| {
         let finished = parse(&command).await;
         let is_wrong = finished.code() == Some(INVALID_USAGE);
@@ -47,46 +43,6 @@ async fn examples_of_the_manual_are_accepted_by_the_command_line() {
         offences.add(&command.path, command.line, problem.trim());
     }
     offences.assert_none();
-}
-
-#[tokio::test]
-async fn examples_of_the_manual_work() {
-    let cluster = Cluster::start(3).await;
-    let files = tree::files("md");
-    let executed: Vec<Command> = files
-        .iter()
-        .flat_map(commands)
-        .filter(|it| it.kind == Kind::Executed)
-        .collect();
-    assert!(
-        executed.len() >= 50,
-        "the manual has more commands than were found: {executed:?}"
-    );
-    for command in executed {
-        // Each page has its own namespace and its own backups, so that pages do not affect each other.
-        let namespace = command.path.replace('/', "-");
-        let backups = cluster.files().join(&namespace);
-        fs::create_dir_all(&backups).expect("the directory can be written");
-        let backups = format!("{}/", backups.display());
-        let words: Vec<String> = command
-            .words
-            .iter()
-            .map(|word| word.replace(BACKUPS, &backups))
-            .collect();
-        let mut words: Vec<&str> = words.iter().map(String::as_str).collect();
-        words.extend(["--namespace", &namespace]);
-        let finished = cluster.run(&words).await;
-        assert_eq!(
-            finished.code(),
-            Some(0),
-            "{}:{}: {finished:#?}",
-            command.path,
-            command.line
-        );
-    }
-    rust_examples::run(&cluster.client())
-        .await
-        .expect("the Rust examples work");
 }
 
 /// Makes the program parse a command line without executing it.

@@ -181,7 +181,7 @@ class Releases(release.Namespace):
         clusters[0].delete_pods(0)
         self.assertEqual(clusters[0].wait_for_voters(1), first)
         clusters[0].delete_pods(0, with_volumes=True)
-        eventually("the advice", lambda: "backup-and-restore.md#restore" in clusters[0].pod(0).log.read_text())
+        eventually("the advice", lambda: "backups.md#restore" in clusters[0].pod(0).log.read_text())
         self.assertEqual(self.logs().count("bootstrapping a cluster"), 2)
 
     def test_shrinking_to_one_member_survives_failed_attempts(self):

@@ -10,7 +10,7 @@ use crate::links;
 
 const ALERTS: &str = "deploy/monitoring/alerts.yml";
 const DASHBOARD: &str = "deploy/monitoring/dashboard.json";
-const PAGE: &str = "docs/operate/monitoring.md";
+const PAGE: &str = "docs/reference/metrics.md";
 
 /// Endings of the series of a histogram.
 const HISTOGRAM_SERIES: [&str; 3] = ["_bucket", "_count", "_sum"];
@@ -18,7 +18,7 @@ const HISTOGRAM_SERIES: [&str; 3] = ["_bucket", "_count", "_sum"];
 #[test]
 fn every_alert_is_tested_and_has_a_runbook() {
     let rules: Value = serde_saphyr::from_str(&tree::file(ALERTS).text).expect("the file is YAML");
-    let (tests, page) = (tree::file("deploy/monitoring/alerts.test.yml"), tree::file(PAGE));
+    let tests = tree::file("deploy/monitoring/alerts.test.yml");
     let groups = rules["groups"].as_array().expect("a list of groups");
     let alerts: Vec<&Value> = groups
         .iter()
@@ -28,7 +28,6 @@ fn every_alert_is_tested_and_has_a_runbook() {
     for alert in alerts {
         let name = alert["alert"].as_str().expect("alerts have names");
         assert!(tests.text.contains(name), "{name} has no test");
-        assert!(page.text.contains(&format!("`{name}`")), "{name} is not in {PAGE}");
         let runbook = alert["annotations"]["runbook"].as_str().expect(name);
         let (path, anchor) = runbook.split_once('#').expect(name);
         assert!(

@@ -1,16 +1,12 @@
-//! Every dependency has its version in the root manifest of its workspace, a reason in docs/develop/dependencies.md, and a use.
+//! Every dependency has its version and a reason in the root manifest of its workspace, and a use.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    process::Command,
-};
+use std::{collections::BTreeSet, process::Command};
 
 use quorate_tests::{
     tree,
     tree::{Offences, SourceFile},
 };
 
-const REASONS: &str = "docs/develop/dependencies.md";
 /// The manifests of the other workspaces, which have one package each.
 const SEPARATE: [&str; 2] = ["crates/kubernetes/Cargo.toml", "tests/compare/Cargo.toml"];
 /// This crate only turns on features.
@@ -26,10 +22,10 @@ struct Declared<'a> {
 }
 
 #[test]
-fn every_dependency_has_a_reason_and_every_reason_a_dependency() {
+fn every_dependency_has_a_reason() {
     let mut offences = Offences::default();
     let roots: Vec<_> = ["Cargo.toml"].into_iter().chain(SEPARATE).map(tree::file).collect();
-    check_reasons(&roots, &tree::file(REASONS), &mut offences);
+    check_reasons(&roots, &mut offences);
     offences.assert_none();
 }
 
@@ -98,13 +94,9 @@ fn checks_report_planted_offences() {
     let mut offences = Offences::default();
     let root = SourceFile::planted(
         "Cargo.toml",
-        "[workspace.dependencies]\nquorate-a = { }\nb = \"1\"\nc = \"1\"\n",
+        "[workspace.dependencies]\nquorate-a = { }\nb = \"1\"\n# Why.\nc = \"1\"\n",
     );
-    check_reasons(
-        &[root],
-        &SourceFile::planted(REASONS, "| `c` | why |\n| `d` | why |\n"),
-        &mut offences,
-    );
+    check_reasons(&[root], &mut offences);
     let text = "[dependencies]\nb = \"1\"\nserde.workspace = true\n[dependencies.c]\nversion = \"1\"\n";
     let member = SourceFile::planted("crates/a/Cargo.toml", text);
     check_versions(&member, &mut offences);
@@ -114,8 +106,7 @@ fn checks_report_planted_offences() {
         &mut offences,
     );
     let expected = [
-        "Cargo.toml:3: b has no line in docs/develop/dependencies.md",
-        "docs/develop/dependencies.md:2: d is not a dependency",
+        "Cargo.toml:3: give the reason for b in a comment above it",
         "crates/a/Cargo.toml:2: set the version of b in the root manifest",
         "crates/a/Cargo.toml:4: write one line `name.workspace = true` per dependency",
         "crates/a/Cargo.toml:2: b is never named in crates/a/src/",
@@ -123,30 +114,22 @@ fn checks_report_planted_offences() {
     assert_eq!(offences.found(), expected);
 }
 
-fn check_reasons(roots: &[SourceFile], reasons: &SourceFile, offences: &mut Offences) {
-    let dependencies: BTreeMap<_, _> = roots
-        .iter()
-        .flat_map(|root| declared(root).into_iter().map(move |it| (it.name, (root, it.line))))
-        .collect();
-    let explained: BTreeMap<_, _> = reasons
-        .lines()
-        .filter_map(|(number, line)| Some((row(line)?, number)))
-        .collect();
-    for (name, (root, line)) in &dependencies {
-        if !name.starts_with(OWN_PREFIX) && !explained.contains_key(name) {
-            offences.add(&root.path, *line, format!("{name} has no line in {REASONS}"));
+/// The first manifest that has a dependency gives its reason.
+fn check_reasons(roots: &[SourceFile], offences: &mut Offences) {
+    let mut seen = BTreeSet::new();
+    for root in roots {
+        let lines: Vec<&str> = root.text.lines().collect();
+        for Declared { line, name, .. } in declared(root) {
+            let needs_reason = !name.starts_with(OWN_PREFIX) && seen.insert(name);
+            if needs_reason && !lines[line - 2].starts_with("# ") {
+                offences.add(
+                    &root.path,
+                    line,
+                    format!("give the reason for {name} in a comment above it"),
+                );
+            }
         }
     }
-    for (name, line) in &explained {
-        if !dependencies.contains_key(name) {
-            offences.add(&reasons.path, *line, format!("{name} is not a dependency"));
-        }
-    }
-}
-
-/// The dependency that a table row describes: its first cell, in backticks.
-fn row(line: &str) -> Option<&str> {
-    line.strip_prefix("| `")?.split_once('`').map(|(name, _)| name)
 }
 
 fn check_versions(manifest: &SourceFile, offences: &mut Offences) {

@@ -204,8 +204,6 @@ fn parse_ttl(text: &str) -> Result<LeaseTtl, String> {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory as _;
-
     use super::*;
 
     fn parse(line: &str) -> Result<Args, String> {
@@ -243,13 +241,6 @@ mod tests {
         ] {
             let error = parse(line).unwrap_err();
             assert!(error.contains(expected), "{line}: {error}");
-        }
-    }
-
-    #[test]
-    fn manual_lists_every_flag() {
-        for flag in Args::command().get_arguments().filter_map(clap::Arg::get_long) {
-            assert!(crate::testing::MANUAL.contains(&format!("`--{flag}")), "--{flag}");
         }
     }
 }

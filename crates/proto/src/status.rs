@@ -1,8 +1,7 @@
 //! The error table: all reasons why a request can fail, and how clients should react.
 //!
 //! A failed gRPC call carries its reason in the trailer `quorate-reason`, because gRPC codes are ambiguous.
-//! `retry-after-ms` contains the recommended delay before a retry. The table is documented in `docs/reference/errors.md`; a test
-//! compares them.
+//! `retry-after-ms` contains the recommended delay before a retry. `docs/reference/errors.md` is generated from the table.
 
 use std::{fmt, time::Duration};
 

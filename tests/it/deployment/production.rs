@@ -1,5 +1,5 @@
-//! The commands of `docs/operate/production.md` and `docs/operate/maintenance.md` work as printed, on three hosts and the computer
-//! of an operator.
+//! The commands of `docs/operate/production.md` and `docs/operate/maintenance.md` work as printed, on three hosts and
+//! the computer of an operator.
 //!
 //! The hosts have the real package, users, file permissions and `sudo`. The scripts in `production` stand in for
 //! `systemctl` and `scp`.

@@ -19,7 +19,7 @@ impl Recipe {
     }
 
     pub(super) fn read(page: &str, heading: &str) -> Self {
-        let text = fs::read_to_string(tree::root().join("docs").join(page)).unwrap();
+        let text = fs::read_to_string(tree::root().join("docs/guides").join(page)).unwrap();
         let (_, rest) = text.split_once(&format!("# {heading}\n")).expect(heading);
         let section = rest.split("\n#").next().unwrap();
         let block = |language: &str| {

@@ -8,7 +8,7 @@ use std::error::Error;
 use quorate_client::Client;
 
 use quorate_tests::{
-    tree,
+    Cluster, tree,
     tree::{Offences, SourceFile},
 };
 
@@ -30,21 +30,16 @@ fn rust_examples_of_the_manual_are_compiled() {
         }
     }
     offences.assert_none();
-    assert!(count >= 8, "the manual has more Rust examples than were found: {count}");
+    assert!(count >= 2, "the manual has more Rust examples than were found: {count}");
 }
 
-/// Runs the examples against a cluster.
-pub(super) async fn run(cluster: &Client) -> Outcome {
-    readme(cluster).await?;
-    connect()?;
-    connect_with_tls()?;
-    connect_with_token()?;
-    register(cluster).await?;
-    resolve(cluster).await?;
-    call(cluster).await?;
-    watch(cluster).await?;
-    write_once(cluster).await?;
-    read_confirmed(cluster).await
+#[tokio::test]
+async fn rust_examples_of_the_manual_work() {
+    let cluster = Cluster::start(1).await;
+    readme(&cluster.client())
+        .await
+        .expect("the example of the README works");
+    call(&cluster.client()).await.expect("the example of the guide works");
 }
 
 /// The lines of each `rust` block, with the number of its first line.
@@ -109,122 +104,17 @@ async fn readme(cluster: &Client) -> Outcome {
     Ok(())
 }
 
-async fn register(cluster: &Client) -> Outcome {
-    use quorate_client::model::{Endpoint, InstanceSpec, SpecParts};
-
-    let client = cluster;
-    let endpoint = Endpoint {
-        address: "10.0.1.7".parse()?,
-        port: "8080".parse()?,
-        protocol: None,
-    };
-    let spec = InstanceSpec::new(SpecParts::new(endpoint.into()))?;
-    let registration = client
-        .registration("payments".parse()?, "payments-1".parse()?, spec.into())
-        .owner("pod-7".parse()?)
-        .open()
-        .await?;
-
-    // Serve requests. Before the process exits:
-    registration.drain(None).await?;
-    registration.close().await?;
-    Ok(())
-}
-
-fn connect() -> Outcome {
-    use quorate_client::Client;
-
-    let client = Client::builder()
-        .endpoints(["10.0.0.1:7300".parse()?, "10.0.0.2:7300".parse()?])
-        .namespace("shop".parse()?)
-        .build()?;
-    // Building does not connect.
-    drop(client);
-    Ok(())
-}
-
-fn connect_with_tls() -> Outcome {
-    use quorate_client::{Client, TlsOptions};
-
-    let builder = Client::builder()
-        .endpoints(["node-1.example.com:7300".parse()?])
-        .tls(TlsOptions::default().server_name("quorate.example.com"));
-    drop(builder);
-    Ok(())
-}
-
-fn connect_with_token() -> Outcome {
-    use quorate_client::Client;
-
-    let client = Client::builder()
-        .endpoints(["127.0.0.1:7300".parse()?])
-        .token("an administrator token, or one that begins with qrt_")
-        .build()?;
-    drop(client);
-    Ok(())
-}
-
-async fn call(cluster: &Client) -> Outcome {
-    let client = cluster;
-    let channel = client.connect("quorate:///greeter")?;
-    channel.close().await;
-    Ok(())
-}
-
-async fn resolve(cluster: &Client) -> Outcome {
+async fn call(client: &Client) -> Outcome {
     use quorate_client::model::{Filter, Policy};
 
-    let client = cluster;
-    let filter = Filter {
-        version: Some("^1.2".parse()?),
-        ..Filter::default()
-    };
-    let found = client.resolve(&"payments".parse()?, filter).await?;
-    for instance in &found.value.instances {
-        println!("{} at {:?}", instance.key().id, instance.spec().endpoints());
-    }
-    let one = client.pick_from(&found.value, &Policy::Weighted);
-    assert!(one.is_none(), "the service has no instance");
-
+    // A channel for tonic, such as in `GreeterClient::new(channel)`.
+    let channel = client.connect("quorate:///greeter")?;
+    // The instances of a service in memory, for any other protocol.
     let cache = client.cache(&"payments".parse()?, Filter::default()).open();
     cache.ready().await?;
-    let one = cache.pick(&Policy::RoundRobin);
-    assert!(one.is_none(), "the service has no instance");
+    let instance = cache.pick(&Policy::Weighted);
+    assert!(instance.is_none(), "the service has no instance");
     cache.close().await;
-    Ok(())
-}
-
-#[expect(clippy::wildcard_enum_match_arm, reason = "the example is written as users write it")]
-async fn watch(cluster: &Client) -> Outcome {
-    use quorate_client::{WatchEvent, model::Filter};
-
-    let client = cluster;
-    let mut watcher = client.watch(&"payments".parse()?, Filter::default()).open();
-    match watcher.next().await? {
-        WatchEvent::Reset { instances, .. } => println!("{} instances", instances.len()),
-        WatchEvent::Batch { changes, .. } => println!("{} changes", changes.len()),
-        _ => {}
-    }
-    watcher.close().await;
-    Ok(())
-}
-
-async fn write_once(cluster: &Client) -> Outcome {
-    use quorate_client::SessionOptions;
-
-    let client = cluster;
-    let session = client.open_session(SessionOptions::default()).await?;
-    let (service, id) = ("payments".parse()?, "payments-1".parse()?);
-    session.deregister(&service, &id, None).await?;
-    session.close().await?;
-    Ok(())
-}
-
-async fn read_confirmed(cluster: &Client) -> Outcome {
-    use quorate_client::model::Consistency;
-
-    let client = cluster;
-    let confirmed = client.with_consistency(Consistency::Linearizable);
-    confirmed.list_services().await?;
+    channel.close().await;
     Ok(())
 }

@@ -5,8 +5,6 @@ use quorate_tests::tree::SourceFile;
 /// Where a command appears, which determines how it is tested.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// In a `sh` block: the command is executed.
-    Executed,
     /// After a prompt in a `console` block, which also contains output: the command is parsed.
     Shown,
     /// In a code span, which may contain only the beginning of a command: that part is parsed.
@@ -28,7 +26,7 @@ pub(super) fn commands(file: &SourceFile) -> Vec<Command> {
     let mut found = Vec::new();
     for (kind, line, text) in lines(file) {
         let text = match kind {
-            Kind::Executed | Kind::Mentioned => Some(text.as_str()),
+            Kind::Mentioned => Some(text.as_str()),
             Kind::Shown => after_prompt(&text),
         };
         // For Helm, `quorate` is the name of a release.
@@ -50,7 +48,7 @@ pub(super) fn commands(file: &SourceFile) -> Vec<Command> {
     found
 }
 
-/// The lines of the shell blocks, and the code spans, with their line numbers. A line that ends with a backslash
+/// The lines of the `console` blocks, and the code spans, with their line numbers. A line that ends with a backslash
 /// continues on the next one.
 fn lines(file: &SourceFile) -> Vec<(Kind, usize, String)> {
     let mut found: Vec<(Kind, usize, String)> = Vec::new();
@@ -59,7 +57,6 @@ fn lines(file: &SourceFile) -> Vec<(Kind, usize, String)> {
         let line = line.trim();
         if let Some(language) = line.strip_prefix("```") {
             fence = match (fence, language) {
-                (None, "sh") => Some(Some(Kind::Executed)),
                 (None, "console") => Some(Some(Kind::Shown)),
                 (None, _) => Some(None),
                 (Some(_), _) => None,
@@ -122,16 +119,16 @@ fn calls(line: &str) -> Vec<Vec<String>> {
 }
 
 #[test]
-fn commands_are_found_in_shell_blocks_only() {
-    let text = "`quorate n` none\n```sh\nPATH=x:$PATH\nquorate a 'b c' # d\nquorate e \\\n  f\n```\n\
+fn commands_are_found_after_prompts_and_in_code_spans() {
+    let text = "`quorate n` none\n```console\n$ PATH=x:$PATH\n$ quorate a 'b c' # d\n$ quorate e \\\n  f\n```\n\
                 ```console\n$ quorate g\nquorate output\nnode-1$ until quorate h; do sleep 1; done\n\
                 $ quorate i-$(date +%F) | ssh j 'quorate k' > l && quorate m\n```\n```text\n$ quorate none\n```\n";
     let found = commands(&SourceFile::planted("a.md", text));
     let found: Vec<_> = found.iter().map(|it| (it.line, it.kind, it.words.join("+"))).collect();
     let expected = [
         (1, Kind::Mentioned, "n"),
-        (4, Kind::Executed, "a+b c"),
-        (5, Kind::Executed, "e+f"),
+        (4, Kind::Shown, "a+b c"),
+        (5, Kind::Shown, "e+f"),
         (9, Kind::Shown, "g"),
         (11, Kind::Shown, "h"),
         (12, Kind::Shown, "i-$(date +%F)"),

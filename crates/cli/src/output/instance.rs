@@ -35,7 +35,7 @@ pub(super) const SEARCH_COLUMNS: &[Column<InstanceView>] = &[
     Column::new("VERSION", |instance| or_dash(&instance.version)),
     Column::new("ZONE", |instance| or_dash(&instance.zone)),
     Column::brief("STATE", InstanceView::state),
-    Column::wide("WEIGHT", |instance| instance.weight.to_string()),
+    Column::varying("WEIGHT", |instance| instance.weight.to_string()),
     Column::wide("LOAD", |instance| value_or_dash(instance.load)),
     Column::wide("HEALTH", |instance| instance.health.to_owned()),
     Column::wide("AVAILABILITY", |instance| instance.availability_text().to_owned()),

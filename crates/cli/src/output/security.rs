@@ -44,7 +44,7 @@ impl SecurityView {
             client.text(),
             peer.text()
         ));
-        if !self.plain_text_peers.is_empty() {
+        if !self.plain_text_peers.is_empty() && peer.mode != "off" {
             let peers = comma_separated(self.plain_text_peers.iter().map(|id| member_label(*id).to_string()));
             lines.push(format!("connections without TLS to members: {peers}"));
         }

@@ -85,7 +85,7 @@ impl View for StatusView {
             problems.extend(read_only.map(|details| format!("read-only: {}", details.read_only)));
             problems.extend(self.security.iter().flat_map(SecurityView::problem_lines));
         }
-        let mut member = self.member_lines();
+        let mut member = self.member_lines(detail);
         member.push(self.header.line());
         let mut parts = vec![
             self.verdict.line(),
@@ -136,7 +136,7 @@ impl StatusView {
     }
 
     /// The details of the member that responded.
-    fn member_lines(&self) -> Vec<String> {
+    fn member_lines(&self, detail: Detail) -> Vec<String> {
         let Self { version, role, .. } = self;
         let ready = if self.ready { "ready" } else { "not ready" };
         let member = member_label(self.header.member_id);
@@ -147,26 +147,40 @@ impl StatusView {
             lines.push("the details need a token with the rule cluster-read".to_owned());
             return lines;
         };
-        let DetailsView {
-            last_log_index,
-            applied_index,
-            state_hash,
-            ..
-        } = details;
         let services = count_text(details.services, "service");
         let instances = count_text(details.instances, "instance");
-        lines.push(format!(
-            "log index {last_log_index}, applied {applied_index}, state hash {state_hash}"
-        ));
-        lines.push(format!("{services}, {instances}, {}", details.leases.text()));
+        let leases = count_text(details.leases.leases, "lease");
+        let lapsed = details.leases.lapsed;
+        lines.push(format!("{services}, {instances}, {leases} ({lapsed} lapsed)"));
         lines.push(match details.backup_age_ms {
             Some(ms) => format!("last backup {} ago", duration_text(ms)),
             None => "no backup recorded".to_owned(),
         });
         lines.extend(security);
-        lines.extend(details.process.as_ref().map(ProcessStatusView::line));
         let free_mib = details.free_disk_bytes.map(|bytes| bytes >> 20);
         lines.extend(free_mib.map(|mib| format!("{mib} MiB free disk space")));
+        if detail == Detail::Wide {
+            lines.extend(details.internal_lines());
+        }
+        lines
+    }
+}
+
+// === impl DetailsView ===
+
+impl DetailsView {
+    /// The lines for debugging.
+    fn internal_lines(&self) -> Vec<String> {
+        let Self {
+            last_log_index,
+            applied_index,
+            state_hash,
+            ..
+        } = self;
+        let log = format!("log index {last_log_index}, applied {applied_index}, state hash {state_hash}");
+        let mut lines = vec![log];
+        lines.extend(self.leases.state().map(str::to_owned));
+        lines.extend(self.process.as_ref().map(ProcessStatusView::line));
         lines
     }
 }
@@ -211,13 +225,12 @@ impl From<ProcessStatus> for ProcessStatusView {
 // === impl LeaseStatusView ===
 
 impl LeaseStatusView {
-    fn text(&self) -> String {
-        let state = match (self.armed, self.complete) {
-            (true, _) => ", lapse detection active",
-            (false, true) => "",
-            (false, false) => ", renewals incomplete",
-        };
-        format!("{} ({} lapsed{state})", count_text(self.leases, "lease"), self.lapsed)
+    fn state(&self) -> Option<&'static str> {
+        match (self.armed, self.complete) {
+            (true, _) => Some("lapse detection active"),
+            (false, true) => None,
+            (false, false) => Some("renewals incomplete"),
+        }
     }
 }
 

@@ -123,11 +123,15 @@ const COLUMNS: &[Column<EventView>] = &[
     ),
     Column::optional(
         "AUTHOR",
-        |event| event.author.is_some(),
-        |event| event.author_cell(AuthorView::label),
+        |event| event.author.as_ref().is_some_and(|author| !author.id().is_empty()),
+        |event| event.author_cell(AuthorView::id),
     ),
-    Column::wide("TOKEN", |event| event.author_cell(|author| &author.token_id)),
-    Column::wide("TEAM", |event| event.author_cell(|author| &author.team)),
+    Column::optional(
+        "CALLER",
+        |event| event.author.as_ref().is_some_and(|author| !author.caller().is_empty()),
+        |event| event.author_cell(AuthorView::caller),
+    ),
+    Column::wide("ROLES", |event| event.author_cell(|author| &author.team)),
     Column::wide("FROM", |event| event.author_cell(|author| &author.address)),
     Column::wide("ADDRESSES", |event| cell(&event.addresses.join(","))),
     Column::new("EXPLANATION", EventView::explanation_cell),
@@ -281,8 +285,7 @@ impl View for EventView {
         let wide = match detail {
             Detail::Brief => String::new(),
             Detail::Wide => format!(
-                "{}  {}  {}  {}  {}  ",
-                self.author_cell(|author| &author.token_id),
+                "{}  {}  {}  {}  ",
                 self.author_cell(|author| &author.team),
                 self.author_cell(|author| &author.address),
                 cell(&self.addresses.join(",")),
@@ -290,13 +293,14 @@ impl View for EventView {
             ),
         };
         format!(
-            "{}{}  {:<7}  {:<18}  {:<24}  {:<15}  {wide}{}",
+            "{}{}  {:<7}  {:<18}  {:<24}  {:<13}  {:<15}  {wide}{}",
             self.time,
             if self.local_time { " (member's clock)" } else { "" },
             self.revision,
             self.label(),
             cell(format!("{} {}", self.subject, self.id).trim()),
-            self.author_cell(AuthorView::label),
+            self.author_cell(AuthorView::id),
+            self.author_cell(AuthorView::caller),
             self.explanation_cell()
         )
     }
@@ -305,9 +309,19 @@ impl View for EventView {
 // === impl AuthorView ===
 
 impl AuthorView {
-    fn label(&self) -> &str {
-        let texts = [self.name.as_str(), self.token_id.as_str(), self.address.as_str()];
-        texts.into_iter().find(|text| !text.is_empty()).unwrap_or_default()
+    /// The id of the token, or `administrator`, as in the history of keys and in the audit file. Empty without a token.
+    fn id(&self) -> &str {
+        if self.token_id.is_empty() {
+            &self.name
+        } else {
+            &self.token_id
+        }
+    }
+
+    /// The description of the token or the subject of the login, or else the address, as in the list of callers.
+    fn caller(&self) -> &str {
+        let has_name = !self.token_id.is_empty() && !self.name.is_empty();
+        if has_name { &self.name } else { &self.address }
     }
 }
 
@@ -452,6 +466,25 @@ mod tests {
         assert_eq!(text.lines().count(), expected.len(), "{text}");
         for (line, part) in text.lines().zip(expected) {
             assert!(line.contains(part), "{part:?} is missing:\n{text}");
+        }
+    }
+
+    #[test]
+    fn author_is_spelled_as_in_the_history_of_keys() {
+        let cases = [
+            ("5b1c09e2f7aa", "on-call", ["5b1c09e2f7aa", "on-call"]),
+            ("5b1c09e2f7aa", "", ["5b1c09e2f7aa", "10.0.0.7"]),
+            ("", "administrator", ["administrator", "10.0.0.7"]),
+            ("", "", ["", "10.0.0.7"]),
+        ];
+        for (token_id, name, expected) in cases {
+            let author = AuthorView {
+                name: name.to_owned(),
+                token_id: token_id.to_owned(),
+                team: String::new(),
+                address: "10.0.0.7".to_owned(),
+            };
+            assert_eq!([author.id(), author.caller()], expected);
         }
     }
 

@@ -61,7 +61,7 @@ impl Trust {
     pub fn from_pem(pem: &str) -> Result<Self, InvalidCertificates> {
         let mut roots = RootCertStore::empty();
         for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
-            let added = certificate.map_err(|error| format!("{error:?}"));
+            let added = certificate.map_err(|error| error.to_string());
             let added = added.and_then(|certificate| roots.add(certificate).map_err(|error| error.to_string()));
             added.map_err(|problem| InvalidCertificates { problem })?;
         }

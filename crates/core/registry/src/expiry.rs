@@ -74,11 +74,11 @@ fn is_due<Q: ConsensusApi>(own_id: MemberId, consensus: &Q) -> bool {
 async fn propose<Q: ConsensusApi>(own_id: MemberId, consensus: &Q, command: Bytes) -> bool {
     match consensus.propose(own_id, command, PROPOSE_TIMEOUT).await {
         Ok(Applied { revision, outcome, .. }) => {
-            let applied = matches!(outcome, Outcome::TimePassed { count: 1.. });
-            if applied {
-                tracing::info!(%revision, ?outcome, "processed due expirations");
-            }
-            applied
+            let Outcome::TimePassed { count: count @ 1.. } = outcome else {
+                return false;
+            };
+            tracing::info!(%revision, count, "processed due expirations");
+            true
         }
         Err(error) => {
             tracing::debug!(%error, "due expirations are delayed");

@@ -1,14 +1,12 @@
-//! Tests of the error table: consistency, conversion to and from gRPC, and documentation.
+//! Tests of the error table: consistency, and conversion to and from gRPC.
 
-use std::{collections::BTreeSet, fmt::Write as _, fs};
+use std::collections::BTreeSet;
 
 use proptest::{prelude::*, sample::select};
 use quorate_fuzz::Fuzz;
 use tonic::metadata::MetadataValue;
 
 use super::*;
-
-const DOCUMENT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/errors.md");
 
 #[test]
 fn words_are_unique_and_match_the_variants() {
@@ -91,47 +89,6 @@ fn below_minimum_has_its_own_row_and_is_never_retried() {
     assert!(is_below_minimum(&status) && !is_below_minimum(&Reason::StaleGeneration.status("why")));
     assert_eq!((Row::of(&status), status.message()), (BELOW_MINIMUM, "why"));
     assert_eq!(Reason::of(&status).retry(), Retry::Never);
-}
-
-#[test]
-fn documentation_contains_the_error_table() {
-    let mut expected = String::new();
-    for row in Reason::ALL.iter().map(|reason| reason.row()).chain([BELOW_MINIMUM]) {
-        let retry = match row.retry {
-            Retry::Never => "no",
-            Retry::AnyMember => "any member",
-            Retry::SameKeyOnly => "same key only",
-        };
-        let after = row.retry_after_ms.map_or("–".to_owned(), |ms| format!("{ms} ms"));
-        let code = code_name(row.code);
-        writeln!(
-            expected,
-            "| `{}` | {code} | {} | {retry} | {after} | {} |",
-            row.word, row.http, row.meaning
-        )
-        .unwrap();
-    }
-    let document = fs::read_to_string(DOCUMENT).unwrap();
-    let found: String = document
-        .lines()
-        .filter(|line| line.starts_with("| `"))
-        .fold(String::new(), |all, line| all + line + "\n");
-    assert_eq!(
-        found, expected,
-        "docs/reference/errors.md differs; the table should be:\n{expected}"
-    );
-}
-
-/// `FailedPrecondition` → `FAILED_PRECONDITION`.
-fn code_name(code: Code) -> String {
-    let mut name = String::new();
-    for (at, letter) in format!("{code:?}").char_indices() {
-        if at > 0 && letter.is_uppercase() {
-            name.push('_');
-        }
-        name.push(letter.to_ascii_uppercase());
-    }
-    name
 }
 
 #[test]

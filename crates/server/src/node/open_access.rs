@@ -22,7 +22,8 @@ pub(super) fn warn_when_ready(config: &Config, consensus: &Consensus, registry: 
         let is_ready = ready.wait_for(|ready| *ready).await.is_ok();
         if is_ready && !consensus.view().access().is_enforced() {
             tracing::warn!(
-                "access is open: every program that can connect may read and change everything; see docs/operate/security.md"
+                "access is open: every program that can connect may read and change everything; see \
+                 docs/operate/security.md"
             );
         }
     });

@@ -6,6 +6,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fmt,
     time::Duration,
 };
 
@@ -51,6 +52,19 @@ pub enum MembershipChange {
     },
     /// Finishes the change that an earlier leader began.
     Finish,
+}
+
+impl fmt::Display for MembershipChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Promote(id) => write!(f, "promote member {id}"),
+            Self::Demote(id) => write!(f, "demote member {id}"),
+            Self::MakeSpare(id) => write!(f, "make member {id} a spare"),
+            Self::Remove(id) => write!(f, "remove member {id}"),
+            Self::Replace { old, new } => write!(f, "replace member {old} by {new}"),
+            Self::Finish => f.write_str("finish the change of an earlier leader"),
+        }
+    }
 }
 
 /// A voter and a spare exchange their roles.

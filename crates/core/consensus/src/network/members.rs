@@ -1,7 +1,7 @@
 //! Requests of members to their leader on behalf of operators: membership changes, transfers of leadership, and the
 //! list of members. Also the request of an isolated member to find out whether it was removed.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
 use futures::future::BoxFuture;
@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use tonic::{Code, Request, Response, Status};
 
 use super::{Connector, PeerChannels, PeerRequestError, channel, forward, wire};
-use crate::MemberChanges;
+use crate::{MemberChanges, MembershipChange};
 use crate::{
     codec::encode_cause,
     error::ChangeError,
@@ -53,6 +53,36 @@ pub enum MemberRequest {
         /// The address for clients.
         client_address: Option<MemberAddress>,
     },
+}
+
+impl fmt::Display for MemberRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Add(member) => write!(f, "add a member at {}", member.peer_address),
+            &Self::Remove(id) => MembershipChange::Remove(id).fmt(f),
+            &Self::Replace { old, new } => MembershipChange::Replace { old, new }.fmt(f),
+            &Self::Promote(id) => MembershipChange::Promote(id).fmt(f),
+            &Self::Demote(id) => MembershipChange::Demote(id).fmt(f),
+            &Self::MakeSpare(id) => MembershipChange::MakeSpare(id).fmt(f),
+            Self::TransferLeader(Some(id)) => write!(f, "transfer the leadership to member {id}"),
+            Self::TransferLeader(None) => f.write_str("transfer the leadership"),
+            Self::FinishUpgrade => f.write_str("finish the upgrade"),
+            Self::Update {
+                id,
+                peer_address,
+                client_address,
+            } => {
+                write!(f, "update member {id}")?;
+                let addresses = [("peer", peer_address), ("client", client_address)];
+                for (name, address) in addresses {
+                    if let Some(address) = address {
+                        write!(f, " {name}={address}")?;
+                    }
+                }
+                Ok(())
+            }
+        }
+    }
 }
 
 /// Result of a membership operation.

@@ -198,7 +198,7 @@ impl Membership {
         };
         self.consensus.membership().change_membership(change, time_left).await?;
         let name = label.as_ref().and_then(MemberLabel::name);
-        tracing::info!(?change, name, "changed the membership");
+        tracing::info!(%change, name, "changed the membership");
         Ok(())
     }
 
@@ -210,7 +210,9 @@ impl Membership {
     ) -> Result<(), String> {
         match self.apply_change(change, deadline).await {
             Ok(()) | Err(ChangeFailure::Final(ChangeError::NotLeader(_))) => Ok(()),
-            Err(ChangeFailure::Final(error) | ChangeFailure::Retryable(error)) => Err(format!("{change:?}: {error}")),
+            Err(ChangeFailure::Final(error) | ChangeFailure::Retryable(error)) => {
+                Err(format!("cannot {change}: {error}"))
+            }
         }
     }
 

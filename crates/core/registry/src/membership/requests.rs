@@ -227,7 +227,7 @@ impl MemberRequests<'_> {
         self.authorize_management(ClusterAction::Manage, &deadline).await?;
         let warnings = self.registry.shared.change_warnings(&request, &deadline).await?;
         let now_ms = self.registry.shared.clock.wall_ms();
-        let target = || vec![format!("{request:?}")];
+        let target = || vec![request.to_string()];
         let audit = self
             .registry
             .shared

@@ -166,7 +166,8 @@ impl Spares {
         self.replacements.add(1);
         match exchange.cause {
             ExchangeCause::Silent => {
-                tracing::warn!(%voter, %spare, after = ?self.replace_after, "replaced a silent voter by a spare");
+                let after_s = self.replace_after.as_secs();
+                tracing::warn!(%voter, %spare, after_s, "replaced a silent voter by a spare");
             }
             ExchangeCause::LowDisk => tracing::warn!(%voter, %spare, "replaced a voter without disk space by a spare"),
             ExchangeCause::Spread => {

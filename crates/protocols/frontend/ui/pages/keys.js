@@ -156,7 +156,7 @@ const LOCK_COLUMNS = [
     ],
   },
   { title: "Written", cell: ({ writtenAtMs }) => time(writtenAtMs), sort: ({ writtenAtMs }) => writtenAtMs ?? 0 },
-  { title: "By token", cell: ({ author }) => userText(author), sort: ({ author }) => author },
+  { title: "Author", cell: ({ author }) => userText(author), sort: ({ author }) => author },
   { title: "Fencing token", kind: "number", cell: ({ holder }) => holder?.token },
   {
     title: "Actions",

@@ -66,7 +66,8 @@ function subject({ namespace: space, service, key, id, category }) {
 /** A dash only if the event certainly has no author: entries without a time have not recorded one. @param {TimelineEvent} event */
 function authorOf({ author, service, namespace: space, localTime: isLocal }) {
   if (!author) return !isLocal && mayOperate(service || "*", space || "*") ? userText("") : unknown();
-  return [userText(author.name || author.tokenId || "no token"), author.address && h("small", {}, author.address)];
+  const caller = (author.tokenId && author.name) || author.address;
+  return [userText(author.tokenId || author.name), caller && h("small", {}, userText(caller))];
 }
 
 /** @param {TimelineGap} gap */
@@ -122,7 +123,7 @@ function eventFacts({ revision, atMs, author, addresses, before, after }) {
   const entries = [
     ["Revision", String(revision)],
     ["Time in UTC", new Date(atMs).toISOString()],
-    ["Token", author?.tokenId],
+    ["From", author?.address],
     ["Roles", author?.team && userText(author.team)],
     ["Addresses", addresses.length > 0 && chips(addresses)],
     ["Before", (before || after) && targetText(before)],

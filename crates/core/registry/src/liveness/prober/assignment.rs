@@ -79,13 +79,13 @@ fn has_caught_up(member: &Member, last_log: LogIndex) -> bool {
 }
 
 async fn propose_probers(own: MemberId, consensus: &Consensus, members: Vec<MemberId>) {
-    let ids: Vec<u64> = members.iter().map(|member| member.get()).collect();
+    let ids: Vec<String> = members.iter().map(ToString::to_string).collect();
     let command = Command::SetProbers { members }.encode();
     let command = command.expect("the ids of all members fit into an entry");
     match consensus.propose(own, command, PROPOSE_TIMEOUT).await {
         Ok(applied) => {
             let revision = applied.revision;
-            tracing::info!(%revision, members = ?ids, "assigned checks to members");
+            tracing::info!(%revision, members = %ids.join(","), "assigned checks to members");
         }
         Err(error) => tracing::debug!(%error, "cannot assign checks to members yet"),
     }
