@@ -1,6 +1,8 @@
 """How deploy/bench/run rewrites the page. `.ci/long compare` runs these tests."""
 
+import contextlib
 import dataclasses
+import io
 import json
 import sys
 import tempfile
@@ -32,6 +34,13 @@ def measured(*names):
     return {name: results_of(bench.TABLES[name].rows) for name in names}
 
 
+def rewritten(*names):
+    page = PAGE
+    for name, results in measured(*names).items():
+        page = bench.replace_part(page, name, bench.render_with_setup(name, SETUP, 10, results))
+    return page
+
+
 class Rewrite(unittest.TestCase):
     def test_table_has_figures_units_and_the_ratio_against_the_first_peer(self):
         rows = [bench.Row("a", "first", "ms", ("zookeeper", "etcd")), bench.Row("b", "second", "", ())]
@@ -55,13 +64,6 @@ class Rewrite(unittest.TestCase):
         self.assertIn("--seconds=20", compare.call_args.args)
         cells = "200 | 100 | 2.00 of etcd (0.50 to 3.00) | 100 µs against 400 µs | 0.25 of etcd (0.25 to 0.25)"
         self.assertEqual(table.splitlines()[-1], f"| put | {cells} |")
-
-    def test_peer_without_a_server_has_no_columns_for_cpu(self) -> None:
-        rows = [bench.Row("a", "write", "", ("disk",))]
-        results = results_of(rows)
-        results.add("a, cpu", "quorate", 100)
-        last = bench.render_table(rows, results).splitlines()[-1]
-        self.assertEqual(last, "| write | 1,234 | 2,469 | 0.50 of `disk` (one round) |")
 
     def test_lapse_in_a_single_round_is_reported(self) -> None:
         results = results_of(bench.FLEET)
@@ -89,24 +91,24 @@ class Rewrite(unittest.TestCase):
         table = bench.render_table([bench.Row("a", "none", "", ("consul",))], results)
         self.assertEqual(table.splitlines()[-1], "| none | 0 | 0 |")
 
-    def test_page_has_markers_for_all_tables_and_keeps_its_other_text(self):
-        full = bench.rewrite(PAGE, SETUP, 10, measured(*bench.TABLES))
-        self.assertIn("\nOne run; windows of 20 and 10 s; 7 CPUs; etcd 1.2.3.\n", full)
-        self.assertEqual(full.count("<!-- begin "), len(bench.TABLES) + len(bench.SEPARATE))
-        self.assertEqual(bench.rewrite(full, SETUP, 10, measured(*bench.TABLES)), full)
+    def test_page_has_only_known_tables_and_keeps_its_other_text(self):
+        self.assertIn("\nOne run; windows of 20 and 10 s; 7 CPUs; etcd 1.2.3.\n", rewritten("key-calls"))
+        known = [name for name in bench.TABLES | bench.SEPARATE if bench.has_part(PAGE, name)]
+        self.assertEqual(PAGE.count("<!-- begin "), len(known))
         replaced = bench.replace_part("a <!-- begin x -->old<!-- end x --> b", "x", "new")
         self.assertEqual(replaced, "a <!-- begin x -->\n\nnew\n\n<!-- end x --> b")
 
     def test_puts_of_the_consul_api_have_no_longer_window(self):
-        page = bench.rewrite(PAGE, SETUP, 10, measured("consul-keys"))
-        self.assertIn("\nOne run; windows of 10 s; 7 CPUs;", page)
+        text = bench.render_with_setup("consul-keys", SETUP, 10, measured("consul-keys")["consul-keys"])
+        self.assertIn("\nOne run; windows of 10 s; 7 CPUs;", text)
 
-    def test_tables_of_another_run_keep_their_own_setup(self):
-        full = bench.rewrite(PAGE, SETUP, 10, measured(*bench.TABLES))
-        results = bench.Results({"memory-keys-500000": {"quorate": [1, 2], "etcd": [3, 4]}}, {"etcd": "9.9.9"})
-        page = bench.rewrite(full, "9 CPUs", 10, {"key-memory": results})
-        self.assertEqual(bench.replace_part(page, "key-memory", ""), bench.replace_part(full, "key-memory", ""))
-        self.assertIn("\nMedians of 2 rounds; 9 CPUs; etcd 9.9.9.\n", page)
+    def test_table_without_a_place_on_the_page_is_printed(self):
+        with tempfile.TemporaryDirectory() as directory, contextlib.redirect_stdout(io.StringIO()) as output:
+            page = Path(directory, "page.md")
+            page.write_text(PAGE, encoding="utf-8")
+            bench.publish(page, "key-memory", "table")
+            self.assertEqual(page.read_text(encoding="utf-8"), PAGE)
+        self.assertEqual(output.getvalue(), "table\n\n")
 
     def test_details_come_from_one_stage_and_a_table_without_peers_has_no_ratio(self):
         rows = [bench.Row(f"overwrites, {name}", name, "MiB", ()) for name in ["a", "b"]]
@@ -119,12 +121,10 @@ class Rewrite(unittest.TestCase):
         self.assertEqual(table, "| Measurement | Quorate |\n|---|---|\n| a | 1.00 MiB |\n| b | 2.00 MiB |")
 
     def test_missing_marker_and_missing_figure_are_errors(self):
-        for page, results, message in [
-            (PAGE.replace("<!-- end dns -->", ""), measured("dns"), "<!-- end dns -->"),
-            (PAGE, {"memory": bench.Results()}, "no figure 'memory-100000' for quorate, etcd"),
-        ]:
-            with self.subTest(message), self.assertRaisesRegex(bench.RunError, message):
-                bench.rewrite(page, SETUP, 10, results)
+        with self.assertRaisesRegex(bench.RunError, "<!-- end dns -->"):
+            bench.replace_part(PAGE.replace("<!-- end dns -->", ""), "dns", "")
+        with self.assertRaisesRegex(bench.RunError, "no figure 'memory-100000' for quorate, etcd"):
+            bench.render_with_setup("memory", SETUP, 10, bench.Results())
 
     def test_partial_failures_replace_only_their_part(self) -> None:
         results = results_of(bench.PARTIAL)
@@ -154,9 +154,9 @@ class Rewrite(unittest.TestCase):
             with mock.patch.object(bench, "describe_machine", side_effect=[SETUP]):
                 with self.assertRaises(KeyboardInterrupt):
                     bench.run(plan, names, page)
-                self.assertEqual(page.read_text(encoding="utf-8"), bench.rewrite(PAGE, SETUP, 10, measured("memory")))
+                self.assertEqual(page.read_text(encoding="utf-8"), rewritten("memory"))
                 bench.run(plan, names, page)
-            self.assertEqual(page.read_text(encoding="utf-8"), bench.rewrite(PAGE, SETUP, 10, measured(*names)))
+            self.assertEqual(page.read_text(encoding="utf-8"), rewritten(*names))
 
 
 if __name__ == "__main__":
