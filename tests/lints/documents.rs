@@ -4,7 +4,7 @@
 //! it, one per line, as links to the files with the test functions:
 //!
 //! ```text
-//! - [`the_name_of_the_test_function`](../tests/it/cluster.rs)
+//! - [`the_name_of_the_test_function`](../../tests/it/cluster.rs)
 //! ```
 //!
 //! The line of an ignored test names its part of `.ci/long`. Each section needs a test that is not ignored.
@@ -29,9 +29,9 @@ fn every_guarantee_has_a_test_in_the_default_run() {
 fn checks_report_planted_offences() {
     let mut offences = Offences::default();
     let text = "# Guarantees\n## G1 One\nwords\n## G3 Three\nNot yet: all of it.\n\
-                ## G3 Again\n- [`no_such_test`](../tests/lints/documents.rs)\n- [`root`](../tests/src/tree.rs)\n\
-                - [`checks_report_planted_offences`](../tests/lints/documents.rs)\n\
-                - [`flipped_bit_is_detected_or_harmless`](../tests/it/guarantees/flips.rs)\n";
+                ## G3 Again\n- [`no_such_test`](../../tests/lints/documents.rs)\n- [`root`](../../tests/src/tree.rs)\n\
+                - [`checks_report_planted_offences`](../../tests/lints/documents.rs)\n\
+                - [`flipped_bit_is_detected_or_harmless`](../../tests/it/guarantees/flips.rs)\n";
     check_guarantees(&SourceFile::planted(GUARANTEES, text), &mut offences);
     let expected = [
         "docs/reference/guarantees.md:4: expected the section of G2",

@@ -4,7 +4,7 @@ mod metrics;
 
 use std::{fmt::Write as _, fs};
 
-use quorate_proto::status::{BELOW_MINIMUM, Reason, Retry};
+use quorate_proto::status::{BELOW_MINIMUM, Reason, Retry, Row};
 use quorate_tests::{run_with, tree};
 use serde_json::Value;
 
@@ -66,7 +66,13 @@ fn reference_of_errors_is_current() {
             Retry::SameKeyOnly => "only with the same request key",
         };
         let wait = row.retry_after_ms.map_or_default(|ms| format!(", after {ms} ms"));
-        let (word, code, http, meaning) = (row.word, row.code, row.http, row.meaning);
+        let Row {
+            word,
+            code,
+            http,
+            meaning,
+            ..
+        } = row;
         writeln!(page, "| `{word}` | {code:?} | {http} | {retry}{wait} | {meaning} |").unwrap();
     }
     assert_current("errors", "Errors", "`crates/proto/src/status.rs`", &page);
@@ -80,7 +86,8 @@ fn reference_of_http_routes_is_current() {
     // The routes below a namespace repeat others.
     for (path, operations) in paths.iter().filter(|(path, _)| !path.starts_with("/v1/namespaces/")) {
         for (method, operation) in operations.as_object().unwrap() {
-            let description = operation["description"].as_str().unwrap();
+            let description = operation.get("description").unwrap_or(&operation["summary"]);
+            let description = description.as_str().unwrap();
             writeln!(page, "\n## `{} {path}`\n\n{description}", method.to_uppercase()).unwrap();
             let parameters = parameters(&document, operation);
             if !parameters.is_empty() {

@@ -107,7 +107,7 @@ async fn follow(path: &str) -> Option<String> {
         script.insert_str(0, START_CLUSTER);
     }
     let directory = tempfile::tempdir().unwrap();
-    let programs = [binary_under_test()].into_iter().chain(find_consul());
+    let programs = [binary_under_test().to_owned()].into_iter().chain(find_consul());
     let programs = programs.map(|program| program.parent().unwrap().to_owned());
     let inherited = env::var_os("PATH").unwrap();
     let search = env::join_paths(programs.chain(env::split_paths(&inherited))).unwrap();

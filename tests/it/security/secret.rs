@@ -40,6 +40,21 @@ async fn restart(member: &Member, environment: ProcessEnvironment) {
 }
 
 #[tokio::test]
+async fn healthy_start_logs_no_warning_and_no_debug_output() {
+    let mut closed = Cluster::empty();
+    let secret = create_secret(closed.files(), "quorate.secret").await;
+    start_closed(&mut closed, &secret, |_| ProcessEnvironment::default()).await;
+    let mut single = Cluster::empty();
+    single.add(&["--bootstrap".to_owned()]).wait_ready().await;
+    for log in [closed, single].iter().flat_map(Cluster::members).map(Member::log) {
+        // On a busy machine, the other crates rightly warn of slow disks and late responses.
+        for unwanted in [" WARN quorate_server::", "Id(", " { "] {
+            assert!(!log.contains(unwanted), "{unwanted:?}:\n{log}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn cluster_with_the_secret_serves_credentials_and_refuses_strangers() {
     let mut cluster = Cluster::empty();
     let secret = create_secret(cluster.files(), "quorate.secret").await;

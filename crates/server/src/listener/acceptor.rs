@@ -147,7 +147,7 @@ impl Acceptor {
                 Ok(accepted) => return accepted,
                 Err(error) => {
                     if self.failed.allows() {
-                        tracing::warn!(door = self.tls.listener(), %error, "cannot accept connections; retrying");
+                        tracing::warn!(listener = self.tls.listener(), %error, "cannot accept connections; retrying");
                     }
                     sleep(ACCEPT_RETRY).await;
                 }
@@ -162,7 +162,7 @@ impl Acceptor {
                 None => "further connections wait until one is closed",
             };
             tracing::warn!(
-                door = self.tls.listener(),
+                listener = self.tls.listener(),
                 connections_max = self.connections_max,
                 "connection limit reached: {consequence}"
             );

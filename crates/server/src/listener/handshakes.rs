@@ -130,6 +130,8 @@ async fn handshake(
             }
             accepted
         }
+        // Members and load balancers drop connections that they no longer need, at any moment.
+        Err((error, _)) if is_hang_up(&error) => None,
         Err((error, io)) => {
             tls.note_failure(address, &explain(&error));
             // The client has lost interest, or has received the alert.
@@ -137,6 +139,11 @@ async fn handshake(
             None
         }
     }
+}
+
+fn is_hang_up(error: &io::Error) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+    matches!(error.kind(), BrokenPipe | ConnectionReset | UnexpectedEof)
 }
 
 /// Performs the handshake if the client begins one. Returns `None` if it closed the connection before.

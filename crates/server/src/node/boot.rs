@@ -106,7 +106,7 @@ pub(super) async fn boot(
     protocols.serve_eureka(eureka_listener, &mut *random)?;
     let client = config.listeners().client().listen();
     let peer = config.listeners().peer().listen();
-    tracing::info!(%identity, name = %config.name(), client_door = %client, peer_door = %peer, "started");
+    tracing::info!(%identity, name = %config.name(), client_address = %client, peer_address = %peer, "started");
     open_access::warn_when_ready(&config, &consensus, &registry, &tasks.main);
     watchdogs::start(&disk, &consensus, clock, reserve, &tasks.main);
     Ok(RunningNode {

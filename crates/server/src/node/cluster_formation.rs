@@ -45,10 +45,7 @@ pub(super) async fn bootstrap_or_join(
     waiting: &mut Waiting,
 ) -> Result<Identity, NodeError> {
     if formation.peers.is_empty() && !formation.lists_itself {
-        tracing::warn!(
-            "bootstrapping a cluster without checking other nodes: configure the same `peers` on all nodes, so that \
-             they never create two clusters"
-        );
+        tracing::info!("this node has no `peers`, and checks no other nodes before it creates a cluster");
     }
     let own = peer_server.run_id();
     let is_forced = formation.rule == BootstrapRule::Force;

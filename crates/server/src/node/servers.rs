@@ -103,7 +103,7 @@ pub(super) fn serve_peers(routes: Routes, incoming: Incoming, tasks: &Tasks) {
     let serving = server.serve_with_incoming(routes.prepare(), incoming.served);
     tasks.spawn("peer-listener", TaskPolicy::Essential, async {
         if let Err(error) = serving.await {
-            tracing::error!(door = "peer", %error, "a server has stopped unexpectedly");
+            tracing::error!(listener = "peer", %error, "a server has stopped unexpectedly");
         }
     });
 }

@@ -8,10 +8,14 @@ use quorate_model::Clock;
 /// The interval of the log line.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
+/// Operators start the nodes of a new cluster one after the other, so only a longer wait is a warning.
+const USUAL_WAIT: Duration = Duration::from_secs(60);
+
 /// Reports why the node waits for a cluster.
 pub(super) struct Waiting {
     clients: Startup,
     clock: Arc<dyn Clock>,
+    since: Duration,
     logged_at: Duration,
 }
 
@@ -19,11 +23,12 @@ pub(super) struct Waiting {
 
 impl Waiting {
     pub(super) fn new(clients: Startup, clock: Arc<dyn Clock>) -> Self {
-        let logged_at = clock.now();
+        let since = clock.now();
         Self {
             clients,
             clock,
-            logged_at,
+            since,
+            logged_at: since,
         }
     }
 
@@ -31,8 +36,13 @@ impl Waiting {
         self.clients
             .report(format!("the node has no data, and waits for a cluster: {reason}"));
         let now = self.clock.now();
-        if now.saturating_sub(self.logged_at) >= LOG_INTERVAL {
-            self.logged_at = now;
+        if now.saturating_sub(self.logged_at) < LOG_INTERVAL {
+            return;
+        }
+        self.logged_at = now;
+        if now.saturating_sub(self.since) < USUAL_WAIT {
+            tracing::info!(reason, "still waiting for a cluster: this node has no data");
+        } else {
             tracing::warn!(reason, "still waiting for a cluster: this node has no data");
         }
     }

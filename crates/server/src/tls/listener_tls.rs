@@ -104,7 +104,7 @@ impl ListenerTls {
     pub(crate) fn note_failure(&self, client: SocketAddr, problem: &str) {
         self.handshakes_failed.fetch_add(1, Ordering::Relaxed);
         if self.failed.lock().allows() {
-            tracing::warn!(door = self.listener, %client, problem, "closed a connection because of TLS");
+            tracing::warn!(listener = self.listener, %client, problem, "closed a connection because of TLS");
         }
     }
 

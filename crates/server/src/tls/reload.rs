@@ -82,10 +82,10 @@ fn contents(path: &Path) -> Option<Vec<u8>> {
     read_bytes(path).ok()
 }
 
-fn log_defects(door: &'static str, files: &TlsFiles, certificates: &Certificates) {
+fn log_defects(listener: &'static str, files: &TlsFiles, certificates: &Certificates) {
     let certificate = files.certificate.display();
     for problem in &certificates.defects {
-        tracing::warn!(door, %certificate, problem, "members and the clients of Quorate refuse this certificate");
+        tracing::warn!(listener, %certificate, problem, "members and the clients of Quorate refuse this certificate");
     }
 }
 
@@ -121,16 +121,16 @@ impl Reloader {
             }),
             Ok(()) | Err(_) => Ok(certificates),
         });
-        let door = self.tls.listener();
+        let listener = self.tls.listener();
         match &read {
             Ok(certificates) => {
-                tracing::info!(door, "using the changed certificate files for new connections");
-                log_defects(door, &self.files, certificates);
+                tracing::info!(listener, "using the changed certificate files for new connections");
+                log_defects(listener, &self.files, certificates);
                 self.has_defects = !certificates.defects.is_empty();
                 self.expiry_logged_at = None;
             }
             Err(problem) => tracing::warn!(
-                door,
+                listener,
                 %problem,
                 "the changed certificate files are not usable: keeping the previous certificate"
             ),
@@ -153,15 +153,15 @@ impl Reloader {
             return;
         }
         self.expiry_logged_at = Some(now);
-        let (door, (file, subject)) = (self.tls.listener(), validity.first_to_expire());
+        let (listener, (file, subject)) = (self.tls.listener(), validity.first_to_expire());
         let certificate = file.display();
         let days = left.as_secs() / DAY_SECS;
         match checked {
-            Ok(()) => tracing::warn!(door, %certificate, subject, days, "the certificate expires soon: renew it"),
+            Ok(()) => tracing::warn!(listener, %certificate, subject, days, "the certificate expires soon: renew it"),
             Err(_) if left.is_zero() => {
-                tracing::error!(door, %certificate, subject, "the certificate has expired: renew it");
+                tracing::error!(listener, %certificate, subject, "the certificate has expired: renew it");
             }
-            Err(problem) => tracing::error!(door, %problem, "the certificate is not valid yet"),
+            Err(problem) => tracing::error!(listener, %problem, "the certificate is not valid yet"),
         }
     }
 }

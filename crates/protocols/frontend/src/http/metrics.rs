@@ -262,7 +262,7 @@ fn record_header(page: &mut Page, header: &Header) {
 fn record_member(page: &mut Page, status: &NodeStatus) {
     page.gauge(
         "quorate_leader",
-        "Whether the member is the leader",
+        "Whether the member is the leader, even if it has lost its quorum",
         flag(status.role == Role::Leader),
     );
     page.gauge("quorate_ready", "Whether the member is ready", flag(status.ready));
@@ -476,7 +476,7 @@ fn record_security(page: &mut Page, status: &SecurityStatus) {
 fn record_traffic(page: &mut Page, listener: &'static str, traffic: &Traffic) {
     page.gauge(
         "quorate_connections",
-        "Open connections to the listener",
+        "Open connections to the listener, which is client or peer",
         float(traffic.open),
     )
     .label("listener", listener);
@@ -512,7 +512,8 @@ fn record_requests(page: &mut Page, counts: &MethodCounts) {
     for (result, count) in &counts.results {
         page.counter(
             "quorate_requests_total",
-            "Requests by protocol, method and result",
+            "Requests by protocol (grpc, http, dns, consul, eureka or xds), method such as Registry.Resolve, and result \
+             (ok or a reason); a stream or a batch counts once",
             *count,
         )
         .label("protocol", counts.protocol)

@@ -78,7 +78,8 @@ fn record(page: &mut Page, key: &ServiceKey, metrics: &ServiceMetrics) {
         ("draining", metrics.draining),
         ("disabled", metrics.disabled),
     ];
-    let help = "Instances of a service, by state. All members report the same.";
+    let help = "Instances of a service, by the first state that applies of unhealthy, lapsed, draining, disabled, \
+                failover, suspect and available. All members report the same.";
     for (state, count) in states {
         page.gauge("quorate_service_instances", help, float(count))
             .service(key)

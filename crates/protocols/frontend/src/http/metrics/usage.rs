@@ -22,7 +22,8 @@ pub(super) fn record(page: &mut Page, view: &ReadableUsage) {
             ((pattern.clone(), resource.name()), used)
         })
     });
-    let help = "The used fraction of a limit of a quota";
+    let help = "The used fraction of the instances, keys or bytes of a quota; the pattern hidden has the highest of \
+                those that the token may not see";
     for ((pattern, resource), used) in highest(quotas) {
         page.gauge("quorate_quota_used_ratio", help, used)
             .label("pattern", &pattern)
