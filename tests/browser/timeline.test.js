@@ -9,10 +9,11 @@ import { eventually } from "./support/cluster.js";
  * @typedef {{ start: (options?: object) => Promise<Cluster>, open: (address: string) => Promise<Tab> }} Fixture
  */
 
-/** The first line of each cell, for each row of a table. @param {Tab} tab @returns {Promise<string[][]>} */
+/** The first line of each cell, or the caller below the id of a token. @param {Tab} tab @returns {Promise<string[][]>} */
 async function rowsOf(tab, label = "Events") {
   const rows = tab.page.locator(`table[aria-label^="${label}"]`).first().locator("> tbody > tr:not(.details)");
-  return (await rows.allInnerTexts()).map((row) => row.split("\t").map((cell) => cell.trim().split("\n")[0]));
+  const firstLine = (/** @type {string} */ cell) => cell.replace(/^[0-9a-f]{12}\n+/, "").split("\n")[0];
+  return (await rows.allInnerTexts()).map((row) => row.split("\t").map((cell) => firstLine(cell.trim())));
 }
 
 /** @param {Tab} tab @param {string[]} expected */

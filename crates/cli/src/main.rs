@@ -19,8 +19,8 @@ use std::{ffi::OsString, process::ExitCode};
 use failure::Failure;
 
 /// Members allocate many small objects on one thread and free them on another, which mimalloc does faster than glibc
-/// and jemalloc: 10 % more registrations and 17 % more resolves per second than with glibc. Without transparent huge
-/// pages, an empty member needs 45 MiB less, and large batches are 14 % slower. Tests use an allocator that counts allocations.
+/// and jemalloc: 10 % more registrations and 17 % more resolves per second than with glibc. Tests
+/// use an allocator that counts allocations.
 #[cfg(not(test))]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -73,7 +73,8 @@ fn reference_of_errors_is_current() {
             meaning,
             ..
         } = row;
-        writeln!(page, "| `{word}` | {code:?} | {http} | {retry}{wait} | {meaning} |").unwrap();
+        let code = code_name(code);
+        writeln!(page, "| `{word}` | {code} | {http} | {retry}{wait} | {meaning} |").unwrap();
     }
     assert_current("errors", "Errors", "`crates/proto/src/status.rs`", &page);
 }
@@ -132,6 +133,18 @@ fn subcommands(help: &str) -> impl DoubleEndedIterator<Item = &str> {
     let entries = lists.into_iter().flat_map(str::lines);
     let names = entries.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
     names.filter(|name| !name.is_empty() && *name != "help")
+}
+
+/// The name that all languages use, such as `FAILED_PRECONDITION`.
+fn code_name(code: tonic::Code) -> String {
+    let mut name = String::new();
+    for letter in format!("{code:?}").chars() {
+        if letter.is_uppercase() && !name.is_empty() {
+            name.push('_');
+        }
+        name.push(letter.to_ascii_uppercase());
+    }
+    name
 }
 
 /// The key of a line such as `key = value` or `# key = value`.

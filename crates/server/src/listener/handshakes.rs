@@ -131,7 +131,10 @@ async fn handshake(
             accepted
         }
         // Members and load balancers drop connections that they no longer need, at any moment.
-        Err((error, _)) if is_hang_up(&error) => None,
+        Err((error, _)) if is_hang_up(&error) => {
+            tracing::debug!(client = %address, %error, "a client has left during the TLS handshake");
+            None
+        }
         Err((error, io)) => {
             tls.note_failure(address, &explain(&error));
             // The client has lost interest, or has received the alert.
@@ -264,6 +267,20 @@ mod tests {
     async fn encrypt_client(io: DuplexStream, config: &Arc<ClientConfig>) -> io::Result<ClientStream<DuplexStream>> {
         let name = ServerName::try_from("127.0.0.1").unwrap();
         connect(io, Arc::clone(config), name).await
+    }
+
+    #[tokio::test]
+    async fn client_that_leaves_during_its_handshake_is_no_failure() {
+        let setup = setup(TlsConfig::Required, 8);
+        let (mut near, far) = duplex(64);
+        tokio::io::AsyncWriteExt::write_all(&mut near, &[0x16, 3, 1])
+            .await
+            .unwrap();
+        drop(near);
+        let config = setup.tls.server_config().unwrap();
+        let accepted = handshake(Box::pin(far), ADDRESS, config, Arc::clone(&setup.tls)).await;
+        assert!(accepted.is_none());
+        assert_eq!(setup.failures(), 0);
     }
 
     #[tokio::test]

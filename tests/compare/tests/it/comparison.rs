@@ -207,7 +207,7 @@ async fn partial_failures_affect_packets_and_syncs() {
 }
 
 #[tokio::test]
-#[ignore = "takes over a minute; docs/develop/testing.md has the command"]
+#[ignore = "takes over a minute; run it with QUORATE_TEST_ALL_PEERS=1 after deploy/bench/install"]
 async fn restart_and_catch_up_of_a_killed_member_are_measured() {
     let directory = TempDir::with_prefix("quorate-test-").expect("a temporary directory");
     // One registry at a time, because each takes a while to start. All use one journal.

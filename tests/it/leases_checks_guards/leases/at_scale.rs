@@ -1,5 +1,5 @@
 //! Many leases while leaders are killed and holders stop renewing. These tests take long:
-//! `docs/benchmarks.md` has the commands.
+//! `docs/develop/testing.md` has the commands.
 
 use std::{env, sync::Arc, time::Duration};
 
@@ -33,7 +33,7 @@ async fn available_count(client: &Client, of: &str) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "takes minutes; docs/benchmarks.md has the command"]
+#[ignore = "takes minutes; docs/develop/testing.md has the command"]
 async fn leases_survive_while_the_leader_is_killed_every_five_seconds() {
     let (live, stopped) = (number("QUORATE_TEST_LEASES", 10_000), 100);
     let time = Duration::from_secs(number("QUORATE_TEST_SECONDS", 180) as u64);
@@ -106,7 +106,7 @@ async fn measure_lapses(cluster: &Cluster, lanes: Arc<Vec<LeaseHolders>>, count:
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "takes minutes; docs/benchmarks.md has the command"]
+#[ignore = "takes minutes; docs/develop/testing.md has the command"]
 async fn guard_limits_the_loss_of_instances_while_most_of_ten_thousand_holders_are_silent() {
     let count = number("QUORATE_TEST_LEASES", 10_000);
     let cluster = Cluster::start(3).await;

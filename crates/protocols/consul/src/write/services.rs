@@ -31,8 +31,6 @@ pub(crate) async fn register(call: Arc<Call>) -> Result<(), Refusal> {
 
 /// The address of the client, if it is that of a service without a check, and responds at its port. Only then is a later
 /// silence evidence that the host is gone, and not the effect of a firewall.
-///
-/// A firewall that is added later fails the service, until its program registers it again.
 async fn reached_host(call: &Call, service: &ServiceDefinition) -> Option<String> {
     let ip = call.admitted.address()?.ip().to_canonical();
     let host = ip.to_string();

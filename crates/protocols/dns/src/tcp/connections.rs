@@ -2,7 +2,6 @@
 //!
 //! After a query has timed out, `HAProxy` reopens its connection forever, and may never use that connection again.
 //! If new connections were refused at the limit, one pause of the member would lock that address out.
-//! Above the limit, it reopens the closed connections in a loop until its next reload, which can take one processor.
 
 use std::{
     cmp::Reverse,

@@ -526,7 +526,8 @@ fn record_limited(page: &mut Page, limited: &[(CallerLimit, u64)]) {
     for (limit, count) in limited {
         page.counter(
             "quorate_requests_limited_total",
-            "Requests, streams and connections that were refused because their caller had reached its share of a limit",
+            "Requests, streams and connections that were refused because their caller had reached its share of a \
+             limit, such as requests, request_memory, unread_responses, watch_streams or connections",
             *count,
         )
         .label("limit", limit.name());
