@@ -386,7 +386,7 @@ pub(crate) enum ClientVerb {
     Login(LoginArgs),
     /// Forget the login for these endpoints.
     Logout,
-    /// Show the identity, the roles and the expiry of the own token.
+    /// Show the identity, the roles and the expiry of your token.
     ///
     /// Exits with 1 if the token is refused, and shows the reason and the claims of a JWT.
     Whoami,

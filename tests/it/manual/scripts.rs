@@ -29,7 +29,7 @@ async fn deployment_fails_no_call() {
     let Some(output) = follow_guide("deploy").await else {
         return;
     };
-    let counts = output.lines().filter(|line| line.starts_with("  "));
+    let counts = output.lines().filter(|line| line.starts_with(' '));
     let statuses: Vec<_> = counts.filter_map(|line| line.split_whitespace().nth(1)).collect();
     assert_eq!(statuses, ["200"], "{output}");
 }

@@ -158,7 +158,7 @@ pub(crate) struct AccessArgs {
 /// The access command to run.
 #[derive(Debug, Subcommand)]
 pub(crate) enum AccessVerb {
-    /// Show whether access is enforced, and the permissions of the own token.
+    /// Show whether access is enforced, and the permissions of your token.
     Check(AccessCheckArgs),
     /// Refuse requests without a token that allows them.
     ///

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_model::{
     Availability, Endpoint, Health, Incarnation, InstanceKey, LeaseId, Liveness, Load, OverrideKind, ResolvedInstance,
+    Weight,
 };
 use serde::Serialize;
 
@@ -35,7 +36,8 @@ pub(super) const SEARCH_COLUMNS: &[Column<InstanceView>] = &[
     Column::new("VERSION", |instance| or_dash(&instance.version)),
     Column::new("ZONE", |instance| or_dash(&instance.zone)),
     Column::brief("STATE", InstanceView::state),
-    Column::varying("WEIGHT", |instance| instance.weight.to_string()),
+    Column::brief("WEIGHT", InstanceView::weight_text).only_if(InstanceView::has_own_weight),
+    Column::wide("WEIGHT", InstanceView::weight_text),
     Column::wide("LOAD", |instance| value_or_dash(instance.load)),
     Column::wide("HEALTH", |instance| instance.health.to_owned()),
     Column::wide("AVAILABILITY", |instance| instance.availability_text().to_owned()),
@@ -106,6 +108,14 @@ pub(super) struct EndpointView {
 // === impl InstanceView ===
 
 impl InstanceView {
+    fn weight_text(&self) -> String {
+        self.weight.to_string()
+    }
+
+    fn has_own_weight(&self) -> bool {
+        self.weight != Weight::default().get()
+    }
+
     /// A one-line summary.
     pub(super) fn line(&self) -> String {
         let Self {

@@ -140,7 +140,7 @@ const VALUE_COLUMNS: &[Column<EntryView>] = &[
 
 const LOCK_COLUMNS: &[Column<EntryView>] = &[
     KEY,
-    Column::new("TOKEN", |entry| {
+    Column::new("FENCING TOKEN", |entry| {
         value_or_dash(entry.holder.as_ref().map(|holder| holder.token))
     }),
     Column::new("LEASE", EntryView::lease),

@@ -250,7 +250,7 @@ impl ServiceSettingsView {
     fn text(&self, detail: Detail) -> String {
         let settings = [
             ("guard share", format!("{} %", self.guard_share_percent)),
-            ("default TTL", format!("{} ms", self.default_ttl_ms)),
+            ("default TTL", duration_text(self.default_ttl_ms)),
             ("protected minimum", self.protect_minimum.to_string()),
             ("minimum available", self.min_available.to_string()),
         ];

@@ -12,8 +12,6 @@ pub(super) struct Column<R> {
     cell: fn(&R) -> String,
     /// If present, the column is shown only if this holds for one of the rows.
     condition: Option<fn(&R) -> bool>,
-    /// Whether the brief table also has this wide column, if its cells differ.
-    is_shown_if_different: bool,
 }
 
 // === impl Column ===
@@ -26,7 +24,6 @@ impl<R> Column<R> {
             detail: None,
             cell,
             condition: None,
-            is_shown_if_different: false,
         }
     }
 
@@ -48,14 +45,6 @@ impl<R> Column<R> {
         }
     }
 
-    /// A column of the wide table, and of the brief one if its cells differ.
-    pub(super) const fn varying(name: &'static str, cell: fn(&R) -> String) -> Self {
-        Self {
-            is_shown_if_different: true,
-            ..Self::wide(name, cell)
-        }
-    }
-
     /// A column that is shown only if `condition` holds for one of the rows.
     pub(super) const fn optional(name: &'static str, condition: fn(&R) -> bool, cell: fn(&R) -> String) -> Self {
         let condition = Some(condition);
@@ -65,18 +54,21 @@ impl<R> Column<R> {
         }
     }
 
-    fn is_shown(&self, rows: &[&R], detail: Detail) -> bool {
-        let differs = |pair: &[&R]| (self.cell)(pair[0]) != (self.cell)(pair[1]);
-        let has_detail = self.detail.is_none_or(|only| only == detail);
-        let is_wanted = has_detail || (self.is_shown_if_different && rows.windows(2).any(differs));
-        is_wanted && self.condition.is_none_or(|holds| rows.iter().copied().any(holds))
+    /// Shows the column only if `condition` holds for one of the rows.
+    pub(super) const fn only_if(self, condition: fn(&R) -> bool) -> Self {
+        let condition = Some(condition);
+        Self { condition, ..self }
     }
 }
 
 /// Formats a table. Cells are never wrapped, so that ids and addresses can be copied.
 pub(super) fn table<'a, R: 'a>(columns: &[Column<R>], rows: impl IntoIterator<Item = &'a R>, detail: Detail) -> String {
     let rows: Vec<&R> = rows.into_iter().collect();
-    let columns: Vec<&Column<R>> = columns.iter().filter(|it| it.is_shown(&rows, detail)).collect();
+    let columns = columns
+        .iter()
+        .filter(|column| column.detail.is_none_or(|only| only == detail))
+        .filter(|column| column.condition.is_none_or(|holds| rows.iter().copied().any(holds)));
+    let columns: Vec<&Column<R>> = columns.collect();
     let mut table = Table::new();
     table
         .load_style(presets::NOTHING)
@@ -105,18 +97,6 @@ mod tests {
         ];
         assert_eq!(table(&columns, &["web"], Detail::Brief), "NAME  STATE\nweb   ok");
         assert_eq!(table(&columns, &["web"], Detail::Wide), "NAME  LENGTH\nweb   3");
-    }
-
-    #[test]
-    fn brief_table_has_a_varying_column_only_if_its_cells_differ() {
-        let columns: [Column<u16>; 2] = [
-            Column::new("ID", |_| "a".to_owned()),
-            Column::varying("WEIGHT", u16::to_string),
-        ];
-        let has_column = |rows: &[u16], detail| table(&columns, rows, detail).contains("WEIGHT");
-        assert!(has_column(&[100, 100, 5], Detail::Brief));
-        assert!(!has_column(&[5, 5], Detail::Brief));
-        assert!(has_column(&[5, 5], Detail::Wide));
     }
 
     #[test]

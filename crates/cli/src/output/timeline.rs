@@ -139,7 +139,7 @@ const COLUMNS: &[Column<EventView>] = &[
 
 const TARGET_COLUMNS: &[Column<TargetView>] = &[
     Column::new("ID", |target| cell(&target.id)),
-    Column::new("ENDPOINT", |target| {
+    Column::new("ADDRESS", |target| {
         value_or_dash(target.endpoint.as_ref().map(EndpointView::url))
     }),
     Column::new("VERSION", |target| cell(&target.version)),

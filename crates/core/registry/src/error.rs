@@ -127,7 +127,7 @@ pub enum Error {
         problem: String,
     },
     /// The write may have been applied, or may be applied later.
-    #[error("{problem}: the write may or may not take effect; check the state before a retry")]
+    #[error("{problem}: the write may or may not take effect")]
     OutcomeUnknown {
         /// The error that left the outcome open.
         problem: String,

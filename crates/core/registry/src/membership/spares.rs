@@ -84,8 +84,13 @@ impl Spares {
             .membership
             .spare_problems
             .send_replace(problems().cloned().collect());
-        for problem in problems().filter(|it| !known.contains(it)) {
+        let is_new = |problem: &&Problem| !known.contains(problem);
+        if let Some(problem) = self.blocked.as_ref().filter(is_new) {
             tracing::warn!("{}: {}", problem.message, problem.advice);
+        }
+        // Every spare is unusable for a moment after it has joined.
+        for problem in self.unusable.iter().filter(is_new) {
+            tracing::info!("{}", problem.message);
         }
     }
 

@@ -48,7 +48,8 @@ pub(super) async fn run(shared: &Shared, leadership: Leadership) {
         let leases = shared.consensus.view().lease_count();
         if leases > 0 {
             shared.resets.add(1);
-            tracing::warn!(
+            // That follows every restart of most members, or of the only one.
+            tracing::info!(
                 tenure = %leadership,
                 leases,
                 "no majority of the voters has all renewals: the TTL of every lease restarts"
