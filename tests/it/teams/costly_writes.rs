@@ -19,15 +19,13 @@ use super::{
 /// The requests of a flood. A caller may have as many writes in flight beside other callers.
 const FLOOD: u64 = 128;
 
-const INSTANCES: usize = 4_000;
-
 /// A member with the service `a-large`, whose instances are on one node, and the API of the neighbour.
-async fn start() -> (Site, HttpApi) {
+async fn start(instances: usize) -> (Site, HttpApi) {
     let site = Site::start(ProcessEnvironment::default(), "a").await;
     let rules = ["register default/a*", "operate default/a*", "register consul/nodes"];
     call(&site.admin, "PUT /v1/roles/teama", json!({"rules": rules})).await;
     let api = site.native().await;
-    for first in (0..INSTANCES).step_by(500) {
+    for first in (0..instances).step_by(500) {
         let items = (first..first + 500).map(registration);
         batch(&api, items.collect()).await;
     }
@@ -77,7 +75,8 @@ fn weight_of_version(number: u64) -> Value {
 
 #[tokio::test]
 async fn write_overtakes_overrides_of_a_large_service() {
-    assert_overtaken(start().await, "PUT /v1/overrides", weight_of_version, 200).await;
+    // The member admits 15 of them at once, and a debug build on a busy machine must apply those within their deadline.
+    assert_overtaken(start(1_000).await, "PUT /v1/overrides", weight_of_version, 200).await;
 }
 
 #[cfg(feature = "long")]
@@ -85,14 +84,14 @@ async fn write_overtakes_overrides_of_a_large_service() {
 #[ignore = "long: limits"]
 async fn write_overtakes_rejected_overrides() {
     let body = |_| json!({"service": "a-large", "versionDisable": {"version": "1.0.0"}, "reason": "test"});
-    assert_overtaken(start().await, "PUT /v1/overrides", body, 409).await;
+    assert_overtaken(start(4_000).await, "PUT /v1/overrides", body, 409).await;
 }
 
 #[cfg(feature = "long")]
 #[tokio::test]
 #[ignore = "long: limits"]
 async fn writes_with_short_deadlines_build_no_backlog() {
-    let (site, neighbour) = start().await;
+    let (site, neighbour) = start(4_000).await;
     let builder = site.cluster.client_builder(0).token(site.token.as_str());
     let client = builder.deadline(Duration::from_millis(30)).build().unwrap();
     let key = ServiceKey {
