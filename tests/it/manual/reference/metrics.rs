@@ -114,7 +114,7 @@ async fn scrape_member(cluster: &mut Cluster) -> (String, String) {
         .await;
     std::fs::write(&token, created).expect("the directory is writable");
     let (member, mut environment) = (cluster.member(1), environment);
-    let dns = crate::dns::DnsClient::of(&cluster, 1).0.to_string();
+    let dns = crate::dns::DnsClient::of(cluster, 1).0.to_string();
     let variables = [
         ("QUORATE_LISTEN_DNS", dns.into()),
         ("QUORATE_DNS_TOKEN_FILE", token.into_os_string()),
