@@ -113,7 +113,8 @@ async fn scrape_member(cluster: &mut Cluster) -> (String, String) {
         .run_ok(&["token", "create", "--role=admin", "--expires-after=1h"])
         .await;
     std::fs::write(&token, created).expect("the directory is writable");
-    let (member, mut environment) = (cluster.member(1), environment);
+    let member = cluster.member(1);
+    let mut environment = environment;
     let dns = crate::dns::DnsClient::of(cluster, 1).0.to_string();
     let variables = [
         ("QUORATE_LISTEN_DNS", dns.into()),
