@@ -32,11 +32,6 @@ const LAYERS: &[Layer] = &[
         may_use: &[],
     },
     Layer {
-        name: "base2histogram",
-        level: 0,
-        may_use: &[],
-    },
-    Layer {
         name: "test-features",
         level: 0,
         may_use: &[],
@@ -258,9 +253,6 @@ const GENERATED_TYPES_IN: &[&str] = &[
 /// Fields that every package inherits from the root manifest.
 const INHERITED: &[&str] = &["version", "edition", "rust-version", "license"];
 
-/// This crate has the version of the crate that it replaces.
-const REPLACEMENT_CRATE: &str = "crates/support/base2histogram/Cargo.toml";
-
 #[test]
 fn crates_use_only_crates_that_their_layer_allows() {
     let mut offences = Offences::default();
@@ -394,8 +386,7 @@ fn confinement_problem(name: &str, library: &str) -> Option<String> {
 }
 
 fn check_inheritance(file: &SourceFile, offences: &mut Offences) {
-    let own_version = |field: &str| field == "version" && file.path == REPLACEMENT_CRATE;
-    for field in INHERITED.iter().filter(|field| !own_version(field)) {
+    for field in INHERITED {
         if !file
             .lines()
             .any(|(_, line)| line == format!("{field}.workspace = true"))

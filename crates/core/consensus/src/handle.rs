@@ -3,6 +3,7 @@
 use std::{fmt, ops::Deref, sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
+use futures::FutureExt as _;
 use openraft::{
     AsyncRuntime as _, Instant as _, Raft, RaftState,
     alias::WatchReceiverOf,
@@ -15,7 +16,10 @@ use quorate_model::{Clock, Counters, ErasedArc, Identity, LogIndex, MemberId, Me
 use quorate_state::{State, applied_entry::EntryObserver};
 use quorate_storage::{EntryCodec as _, Log, SnapshotStore};
 use quorate_watch::Hub;
-use tokio::sync::{Semaphore, oneshot, watch};
+use tokio::{
+    sync::{Semaphore, oneshot, watch},
+    task::coop::unconstrained,
+};
 
 use crate::{
     RaftLog,
@@ -415,9 +419,10 @@ impl Consensus {
         self.newest_vote().is_some_and(|vote| vote.leader_id.node_id != own)
     }
 
-    /// Passes a heartbeat to raft, and does not wait for the response.
+    /// Passes a heartbeat to raft unless its queue is full, and does not wait for the response.
     pub(crate) fn deliver(&self, heartbeat: AppendEntriesRequest<TypeConfig>) {
-        drop(self.raft.stream_append(futures::stream::iter([heartbeat])));
+        // The first poll queues the heartbeat, also if the task has used up its budget.
+        let _no_response_yet = unconstrained(self.raft.append_entries(heartbeat)).now_or_never();
     }
 
     pub(crate) fn log(&self) -> &Log {

@@ -8,7 +8,6 @@ mod heartbeat_responder;
 mod heartbeat_stream;
 mod identify;
 mod identity;
-mod in_flight;
 mod links;
 mod locator;
 mod members;

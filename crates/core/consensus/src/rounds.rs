@@ -18,7 +18,11 @@ use std::{
 };
 
 use futures::{Stream, StreamExt as _, TryStreamExt as _, future::poll_fn, stream};
-use openraft::{AsyncRuntime as _, errors::ClientWriteError, raft::AppendEntriesRequest};
+use openraft::{
+    AsyncRuntime as _,
+    errors::ClientWriteError,
+    raft::{AppendEntriesRequest, WriteOption},
+};
 use quorate_storage::Log;
 use tokio::{
     sync::{Notify, mpsc, oneshot},
@@ -121,7 +125,7 @@ async fn run(raft: QuorateRaft, mut waiting: mpsc::Receiver<Proposal>, next: Arc
             commands.extend(proposal.commands);
         }
         let is_large = commands.len() >= LARGE_ROUND;
-        let responses = raft.client_write_many(commands).await;
+        let responses = raft.client_write_many(commands, WriteOption::default()).await;
         next.follows_pause.store(is_large, Ordering::Relaxed);
         next.proposals.fetch_sub(proposers.len(), Ordering::Relaxed);
         next.started.notify_waiters();

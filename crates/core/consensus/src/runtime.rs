@@ -9,7 +9,6 @@ mod grid;
 mod instant;
 mod random;
 mod simulation;
-mod timeout;
 
 use std::{fmt, future::Future, time::Duration};
 
@@ -24,10 +23,8 @@ pub use self::{
     instant::NodeInstant,
     random::NodeRandom,
     simulation::{ClockRate, SimulationContext},
-    timeout::NodeTimeout,
 };
 pub(crate) use grid::next_tick;
-pub(crate) use timeout::with_own_timeout;
 
 /// Wraps a task of a node. In a simulation the task pauses while its node is stopped; elsewhere it runs unchanged.
 pub fn gated<T: Future>(task: T) -> impl Future<Output = T::Output> {
@@ -59,7 +56,7 @@ impl AsyncRuntime for NodeRuntime {
     type Sleep = tokio::time::Sleep;
     type Instant = NodeInstant;
     type TimeoutError = tokio::time::error::Elapsed;
-    type Timeout<R, T: Future<Output = R> + OptionalSend> = NodeTimeout<T>;
+    type Timeout<R, T: Future<Output = R> + OptionalSend> = tokio::time::Timeout<T>;
     type ThreadLocalRng = NodeRandom;
 
     fn spawn<T>(future: T) -> Self::JoinHandle<T::Output>
@@ -84,11 +81,11 @@ impl AsyncRuntime for NodeRuntime {
     }
 
     fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Self::Timeout<R, F> {
-        NodeTimeout(Box::pin(TokioRuntime::timeout(simulation::real(duration), future)))
+        tokio::time::timeout(simulation::real(duration), future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(deadline: Self::Instant, future: F) -> Self::Timeout<R, F> {
-        NodeTimeout(Box::pin(tokio::time::timeout_at(deadline.real(), future)))
+        tokio::time::timeout_at(deadline.real(), future)
     }
 
     fn is_panic(join_error: &Self::JoinError) -> bool {

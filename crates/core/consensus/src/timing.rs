@@ -121,7 +121,8 @@ impl Timing {
         let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         let config = Config {
             cluster_name: cluster_id.to_string(),
-            // This is also the timeout: see `handle::heartbeats`.
+            // `handle::heartbeats` triggers the heartbeats, so the interval is only their timeout.
+            enable_tick: false,
             heartbeat_interval: ms(self.heartbeat_timeout()),
             election_timeout_min: ms(self.election_min),
             election_timeout_max: ms(self.election_max),
@@ -136,7 +137,7 @@ impl Timing {
             replication_lag_threshold: 2 * retention.snapshot_every_entries + retention.keep_entries,
             api_channel_size: Some(CORE_QUEUE_LEN),
             notification_channel_size: Some(CORE_QUEUE_LEN),
-            backoff: BACKOFF.to_owned(),
+            backoff: Some(BACKOFF.to_owned()),
             // An isolated member must not depose the leader when it reconnects.
             enable_pre_vote: Some(true),
             // `handle::heartbeats` pauses the heartbeats of a leader without a quorum.

@@ -76,7 +76,7 @@ openraft::declare_raft_types!(
         AsyncRuntime = crate::runtime::NodeRuntime,
 );
 
-pub(crate) type Content = EntryPayload<EncodedCommand, u64, MemberInfo>;
+pub(crate) type Content = EntryPayload<EncodedCommand, Membership>;
 pub(crate) type LeaderId = impls::leader_id_adv::LeaderId<u64, u64>;
 pub(crate) type LogId = alias::LogIdOf<TypeConfig>;
 pub(crate) type Vote = alias::VoteOf<TypeConfig>;
@@ -120,8 +120,7 @@ impl From<Content> for Payload {
 
 impl RaftPayload for Payload {
     type D = EncodedCommand;
-    type NodeId = u64;
-    type Node = MemberInfo;
+    type Membership = Membership;
 
     fn blank() -> Self {
         Content::Blank.into()

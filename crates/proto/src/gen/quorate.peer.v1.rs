@@ -140,8 +140,7 @@ pub struct AppendRequest {
     /// matching entry. Ignored before version 0.4.0.
     #[prost(bool, tag = "5")]
     pub is_heartbeat: bool,
-    /// Whether the request only announces `leader_commit`. The receiver then responds only if it fails. Set only if the
-    /// response metadata of the stream contains `quorate-commit-notices`.
+    /// Whether the request only announces `leader_commit`. The receiver then responds only if it fails.
     #[prost(bool, tag = "6")]
     pub is_commit_notice: bool,
 }

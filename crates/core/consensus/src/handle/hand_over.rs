@@ -1,11 +1,11 @@
-//! A sick leader hands over to a voter that can do the work, and no transfer of leadership stays unfinished.
+//! A sick leader hands over to a voter that can do the work.
 //!
-//! If the transfer fails, the leader stops its pings, so that the others hold an early election. If that fails too, it
-//! enters the next term without a vote, because openraft never ends a transfer.
+//! If a transfer fails, the leader stops its pings, so that the others hold an early election. Raft lets it campaign
+//! again too, as soon as [`campaigns`](super::campaigns) allows that.
 
 use std::time::Duration;
 
-use openraft::{ServerState, async_runtime::WatchReceiver as _, raft::VoteRequest};
+use openraft::{ServerState, async_runtime::WatchReceiver as _};
 use quorate_model::MemberId;
 use tokio::time::{Instant, sleep};
 
@@ -74,7 +74,7 @@ impl Succession<'_> {
             };
             tokio::select! {
                 biased;
-                () = self.wait_for_election(self.consensus.timing.election_min) => {}
+                () = self.wait_for_election() => {}
                 () = self.repeat_transfer(to) => {}
             }
         };
@@ -86,11 +86,6 @@ impl Succession<'_> {
         // A transfer ends the heartbeats. Without pings too, the other voters elect a leader as if this member had
         // failed, and do not need the entries that it could not deliver.
         tracing::info!("no successor is known yet: this member falls silent");
-        self.wait_for_election(self.consensus.timing.quorum_loss_pause()).await;
-        if !self.consensus.is_voting_for_another() {
-            tracing::warn!("no other member has become the leader: this member takes part in elections again");
-            self.abdicate(vote).await;
-        }
         std::future::pending::<()>().await;
     }
 
@@ -103,9 +98,9 @@ impl Succession<'_> {
         }
     }
 
-    /// Waits for `time`, and for the slow disks that an election needs.
-    async fn wait_for_election(self, time: Duration) {
-        let mut until = Instant::now() + time;
+    /// Waits for the minimum election timeout, and for the slow disks that an election needs.
+    async fn wait_for_election(self) {
+        let mut until = Instant::now() + self.consensus.timing.election_min;
         while Instant::now() < until {
             sleep(TICK).await;
             if self
@@ -114,7 +109,7 @@ impl Succession<'_> {
                 .topology()
                 .are_disks_busy(self.consensus.identity.member_id)
             {
-                until = Instant::now() + time.max(self.consensus.timing.election_max);
+                until = Instant::now() + self.consensus.timing.election_max;
             }
         }
     }
@@ -172,17 +167,5 @@ impl Succession<'_> {
                 }
             }
         }
-    }
-
-    /// Ends a leadership whose transfer has failed, which openraft would neither resume nor end.
-    ///
-    /// The member enters the next term without a vote: no member has the id 0, and each candidate ranks above it.
-    async fn abdicate(self, vote: Vote) {
-        let request = VoteRequest {
-            vote: Vote::new(vote.leader_id.term + 1, 0),
-            last_log_id: self.consensus.raft.data_metrics().borrow_watched().last_log,
-            leadership_transfer: true,
-        };
-        let _stopped = self.consensus.raft.vote(request).await;
     }
 }

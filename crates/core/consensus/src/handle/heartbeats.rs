@@ -1,18 +1,17 @@
 //! Heartbeats at their configured interval, with pauses while the leader has no quorum.
 //!
-//! openraft has one setting for the interval and the timeout of heartbeats, so that a round trip must not take longer
-//! than the interval. Here that setting is the timeout, and this task triggers heartbeats at the configured interval.
+//! This task triggers the heartbeats, and not the timer of openraft, so that they share the ticks of the other timers.
 //!
 //! A leader that reaches only a minority would keep those members from electing another leader, so it pauses its
 //! heartbeats. openraft can do that too, but counts the sync of a new leader's vote as time without a quorum.
 
 use std::{sync::Arc, time::Duration};
 
-use openraft::{AsyncRuntime as _, Instant as _, ServerState, async_runtime::WatchReceiver as _};
+use openraft::{Instant as _, ServerState, async_runtime::WatchReceiver as _};
 use tokio::time::Instant;
 
 use super::{Metrics, QuorateRaft};
-use crate::{health::Health, runtime::NodeRuntime, timing::Timing};
+use crate::{health::Health, runtime::sleep_to_tick, timing::Timing};
 
 /// Triggers heartbeats while this member leads. Returns when raft has stopped.
 pub(super) async fn run(raft: QuorateRaft, health: Arc<Health>, timing: Timing) {
@@ -43,7 +42,7 @@ pub(super) async fn run(raft: QuorateRaft, health: Arc<Health>, timing: Timing) 
             if raft.trigger().heartbeat().await.is_err() {
                 return;
             }
-            NodeRuntime::sleep(timing.heartbeat).await;
+            sleep_to_tick(timing.heartbeat).await;
         }
         health.heartbeats_paused.set(false);
         let leads_again = metrics.borrow_watched().state == ServerState::Leader;

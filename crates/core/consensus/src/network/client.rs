@@ -15,8 +15,8 @@ use openraft::{
     errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{RPCOption, RaftNetworkFactory, RaftNetworkV2},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult,
-        TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
+        TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
 use quorate_model::MemberLabel;
@@ -28,10 +28,10 @@ use tokio::{
 use tonic::{Status, Streaming};
 
 use super::{
-    Locator, MESSAGE_LEN_MAX, channel, commit_notices,
+    Locator, MESSAGE_LEN_MAX, channel,
+    commit_notices::SentRequests,
     heartbeat_stream::HeartbeatStream,
     identity::{AttachIdentity, IdentifiedChannel, SenderInfo},
-    in_flight::InFlight,
     slow_peers::SlowPeers,
     warm::{WarmChannel, WarmChannels},
     wire,
@@ -41,7 +41,6 @@ use crate::{
     contacts::Contacts,
     health::{Health, LinkHistory, LinkState, SLOW_SYNC, SYNCS_PER_WRITE_MAX},
     rounds::NextRound,
-    runtime::with_own_timeout,
     snapshot::{Snapshot, SnapshotData},
     timing::Timing,
     type_config::{LeaderId, MemberInfo, TypeConfig, Vote, member_id},
@@ -224,7 +223,7 @@ impl PeerClient {
     async fn replicate<S>(
         &mut self,
         mut input: S,
-    ) -> Result<impl Stream<Item = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>, RPCError<TypeConfig>>
+    ) -> Result<impl Stream<Item = Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>, RPCError<TypeConfig>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
@@ -249,12 +248,14 @@ impl PeerClient {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         self.check_trusted()?;
-        let in_flight = Arc::new(InFlight::default());
-        let sent = Arc::clone(&in_flight);
+        let in_flight = SentRequests::default();
+        let sent = in_flight.clone();
         let requests = Arc::clone(&self.next_round).merge_commits(requests);
         let (open, closed) = oneshot::channel();
-        let requests = requests.take_until(closed).map(move |request| {
-            let is_commit_notice = sent.note(&request);
+        let requests = requests.take_until(closed).enumerate().map(move |(position, request)| {
+            // Raft learns from the first response whether the logs match.
+            let is_commit_notice = position > 0 && request.entries.is_empty();
+            sent.push(is_commit_notice);
             pb::AppendRequest {
                 is_commit_notice,
                 ..wire::append_to_wire(request)
@@ -265,9 +266,6 @@ impl PeerClient {
             Err(_) => Err(Status::deadline_exceeded("no response in time")),
         };
         let response = opened.map_err(|status| unreachable(&status))?;
-        if response.metadata().contains_key(commit_notices::ACCEPTED) {
-            in_flight.allow_notices();
-        }
         Ok(AppendResponses {
             peer: self,
             leadership,
@@ -282,7 +280,7 @@ impl PeerClient {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         limit: Duration,
-    ) -> Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         self.check_trusted()?;
         if self.health.heartbeats_paused.get() {
             return Err(unreachable(&io::Error::other("a leader without a quorum pauses its heartbeats")).into());
@@ -311,13 +309,14 @@ impl PeerClient {
     }
 
     /// Records an acknowledged position or a conflict. The result is passed on to raft in any case.
-    fn note_append_result(&self, leadership: LeaderId, result: &StreamAppendResult<TypeConfig>) {
+    fn note_append_result(&self, leadership: LeaderId, result: &AppendResult<TypeConfig>) {
         match result {
             Ok(Some(log_id)) => self.acked_positions.note(self.target, leadership, *log_id),
-            Err(StreamAppendError::Conflict(at)) => {
-                self.acked_positions.note_conflict(&self.label, leadership, at.index);
+            Err(AppendError::Conflict { log_id, .. }) => {
+                self.acked_positions
+                    .note_conflict(&self.label, leadership, log_id.index);
             }
-            Ok(None) | Err(StreamAppendError::HigherVote(_)) => {}
+            Ok(None) | Err(AppendError::HigherVote(_)) => {}
         }
     }
 
@@ -389,7 +388,7 @@ impl PeerClient {
     }
 }
 
-/// Timeout of a call: less than raft allows, because raft would cancel the call without logging the reason.
+/// Timeout of a call: less than raft allows, so that the call ends before raft makes the next one.
 fn time_limit(option: &RPCOption) -> Duration {
     option.hard_ttl() * 9 / 10
 }
@@ -407,10 +406,10 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         let mut responses = self.stream_append(Box::pin(stream::iter([request])), option).await?;
         match responses.next().await {
-            Some(result) => result.map(AppendEntriesResponse::from),
+            Some(result) => result,
             None => Err(unreachable(&io::Error::from(io::ErrorKind::UnexpectedEof)).into()),
         }
     }
@@ -421,7 +420,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         option: RPCOption,
     ) -> BoxFuture<
         '_,
-        Result<BoxStream<'_, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>, RPCError<TypeConfig>>,
+        Result<BoxStream<'_, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>, RPCError<TypeConfig>>,
     >
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
@@ -448,7 +447,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         let mut client = self.warm_client.clone();
         let call = client.vote(wire::vote_request_to_wire(&request));
         let response = self.warm_unary("vote", VOTE_TIMEOUT, call, wire::vote_response_from_wire);
-        let response = with_own_timeout(response).await?;
+        let response = response.await?;
         // The vote in the response is the requested one, and does not contain the leader that the peer followed before.
         Ok(self.check_vote(before, response, None)?)
     }
@@ -541,7 +540,7 @@ struct AppendResponses<'a> {
     peer: &'a PeerClient,
     leadership: LeaderId,
     responses: Streaming<pb::AppendResponse>,
-    in_flight: Arc<InFlight>,
+    in_flight: SentRequests,
     /// Ends the requests when it is dropped. The connection could otherwise go on to read entries that raft has purged.
     _open: oneshot::Sender<()>,
 }
@@ -551,7 +550,7 @@ struct AppendResponses<'a> {
 impl AppendResponses<'_> {
     /// Returns the next response. Waits without a limit while no request is in flight, and at most for the stall limit
     /// otherwise.
-    async fn next(&mut self) -> Result<Option<StreamAppendResult<TypeConfig>>, RPCError<TypeConfig>> {
+    async fn next(&mut self) -> Result<Option<AppendResult<TypeConfig>>, RPCError<TypeConfig>> {
         let mut waited = Duration::ZERO;
         let report = || self.peer.health.report_of(member_id(Some(self.peer.target))?);
         let sync = || report().map_or(Duration::ZERO, |report| report.sync());
@@ -565,8 +564,8 @@ impl AppendResponses<'_> {
                 }
                 Err(_) => return Err(self.peer.stalled().into()),
             };
-            waited = Duration::ZERO;
             let Some(response) = response else { return Ok(None) };
+            self.in_flight.finish();
             let result = wire::append_result_from_wire(response).map_err(|error| unreachable(&error))?;
             self.peer.note_append_result(self.leadership, &result);
             // Raft purges no entries that a stream has yet to send, so a slow peer would fill the disk of the leader.
@@ -576,9 +575,7 @@ impl AppendResponses<'_> {
                     unreachable(&io::Error::other("the member is too far behind, and needs a snapshot")).into(),
                 );
             }
-            if !self.in_flight.is_ambiguous(&result) {
-                return Ok(Some(result));
-            }
+            return Ok(Some(result));
         }
     }
 }

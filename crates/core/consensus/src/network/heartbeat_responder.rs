@@ -9,7 +9,7 @@ use std::pin::pin;
 use futures::{Stream, StreamExt as _, stream};
 use openraft::{
     errors::Fatal,
-    raft::{AppendEntriesRequest, StreamAppendResult},
+    raft::{AppendEntriesRequest, AppendResult},
 };
 use tokio::time::Instant;
 
@@ -21,7 +21,7 @@ type Heartbeat = AppendEntriesRequest<TypeConfig>;
 pub(super) fn respond(
     consensus: Consensus,
     heartbeats: impl Stream<Item = Heartbeat> + Unpin,
-) -> impl Stream<Item = Result<StreamAppendResult<TypeConfig>, Fatal<TypeConfig>>> {
+) -> impl Stream<Item = Result<AppendResult<TypeConfig>, Fatal<TypeConfig>>> {
     let start = (consensus, heartbeats, Instant::now());
     stream::unfold(start, |(consensus, mut heartbeats, mut next_for_raft)| async move {
         let heartbeat = heartbeats.next().await?;

@@ -172,13 +172,13 @@ impl pb::raft_server::Raft for PeerService {
     }
 
     async fn vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteResponse>, Status> {
-        let request = wire::vote_request_from_wire(request.into_inner())?;
+        let request = wire::vote_request_from_wire(request.into_inner(), self.consensus.newest_vote())?;
         let response = self.consensus.raft().vote(request).await.map_err(unavailable)?;
         Ok(Response::new(wire::vote_response_to_wire(&response)))
     }
 
     async fn pre_vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteResponse>, Status> {
-        let request = wire::vote_request_from_wire(request.into_inner())?;
+        let request = wire::vote_request_from_wire(request.into_inner(), None)?;
         // Raft responds right after the sync, when a grant would depose the candidate that the vote has just elected.
         let is_voting = self.consensus.is_syncing_vote();
         let mut response = self.consensus.raft().pre_vote(request).await.map_err(unavailable)?;

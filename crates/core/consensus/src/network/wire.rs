@@ -12,7 +12,7 @@ use openraft::{
     EntryPayload,
     alias::{LogIdOf, VoteOf},
     raft::{
-        AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderError, TransferLeaderRequest,
+        AppendEntriesRequest, AppendError, AppendResult, TransferLeaderError, TransferLeaderRequest,
         TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
@@ -279,26 +279,27 @@ pub(crate) fn append_from_wire(request: pb::AppendRequest) -> Result<AppendEntri
     })
 }
 
-pub(crate) fn append_result_to_wire(result: &StreamAppendResult<TypeConfig>) -> pb::AppendResponse {
+pub(crate) fn append_result_to_wire(result: &AppendResult<TypeConfig>) -> pb::AppendResponse {
     use pb::append_response::{Matched, Result};
     let result = match result {
         Ok(matched) => Result::Matched(Matched {
             log_id: optional_log_id(matched.as_ref()),
         }),
-        Err(StreamAppendError::Conflict(log_id)) => Result::Conflict(log_id_to_wire(log_id)),
-        Err(StreamAppendError::HigherVote(vote)) => Result::HigherVote(vote_to_wire(vote)),
+        Err(AppendError::Conflict { log_id, .. }) => Result::Conflict(log_id_to_wire(log_id)),
+        Err(AppendError::HigherVote(vote)) => Result::HigherVote(vote_to_wire(vote)),
     };
     pb::AppendResponse { result: Some(result) }
 }
 
-pub(crate) fn append_result_from_wire(
-    response: pb::AppendResponse,
-) -> Result<StreamAppendResult<TypeConfig>, Malformed> {
+pub(crate) fn append_result_from_wire(response: pb::AppendResponse) -> Result<AppendResult<TypeConfig>, Malformed> {
     use pb::append_response::Result;
     Ok(match required("result of an append", response.result)? {
         Result::Matched(matched) => Ok(matched.log_id.map(log_id_from_wire).transpose()?),
-        Result::Conflict(log_id) => Err(StreamAppendError::Conflict(log_id_from_wire(log_id)?)),
-        Result::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote_from_wire(Some(vote))?)),
+        Result::Conflict(log_id) => Err(AppendError::Conflict {
+            log_id: log_id_from_wire(log_id)?,
+            hint: None,
+        }),
+        Result::HigherVote(vote) => Err(AppendError::HigherVote(vote_from_wire(Some(vote))?)),
     })
 }
 
@@ -308,15 +309,24 @@ pub(crate) fn vote_request_to_wire(request: &VoteRequest<TypeConfig>) -> pb::Vot
     pb::VoteRequest {
         vote: Some(vote_to_wire(&request.vote)),
         last_log_id: optional_log_id(request.last_log_id.as_ref()),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer: request.leadership_transfer_from.is_some(),
     }
 }
 
-pub(crate) fn vote_request_from_wire(request: pb::VoteRequest) -> Result<VoteRequest<TypeConfig>, Malformed> {
+/// A transfer ends the lease of the leader that the receiver follows with `own_vote`, if that leader has the term just
+/// before the requested one. So a delayed transfer does not depose a later leader.
+pub(crate) fn vote_request_from_wire(
+    request: pb::VoteRequest,
+    own_vote: Option<Vote>,
+) -> Result<VoteRequest<TypeConfig>, Malformed> {
     let last_log_id = request.last_log_id.map(log_id_from_wire).transpose()?;
-    let mut parsed = VoteRequest::new(vote_from_wire(request.vote)?, last_log_id);
-    parsed.leadership_transfer = request.leadership_transfer;
-    Ok(parsed)
+    let vote = vote_from_wire(request.vote)?;
+    let is_predecessor = |own: &Vote| vote.leader_id.term.checked_sub(1) == Some(own.leader_id.term);
+    Ok(VoteRequest {
+        vote,
+        last_log_id,
+        leadership_transfer_from: own_vote.filter(|own| request.leadership_transfer && is_predecessor(own)),
+    })
 }
 
 pub(crate) fn vote_response_to_wire(response: &VoteResponse<TypeConfig>) -> pb::VoteResponse {

@@ -28,6 +28,14 @@ impl Instant for NodeInstant {
     fn now() -> Self {
         Self(simulation::node_instant(time::Instant::now()))
     }
+
+    fn checked_add(&self, time: Duration) -> Option<Self> {
+        self.0.checked_add(time).map(Self)
+    }
+
+    fn checked_sub(&self, time: Duration) -> Option<Self> {
+        self.0.checked_sub(time).map(Self)
+    }
 }
 
 impl Add<Duration> for NodeInstant {

@@ -119,7 +119,7 @@ async fn follower_whose_later_vote_is_being_synced_confirms_no_read() {
     let mut cluster = Cluster::of(3, Retention::default()).await;
     cluster.nodes[&2].disk.set_sync_time(5 * SECOND);
     cluster.kill(3).await;
-    let request = vote_request(9);
+    let request = vote_request(cluster.node(2).status().term.get() + 1);
     let mut voter = pb::raft_client::RaftClient::new(cluster.channel(2));
     assert!(
         timeout(SECOND / 10, voter.vote(request)).await.is_err(),
@@ -137,11 +137,12 @@ async fn pre_vote_is_refused_only_during_the_sync_of_a_vote() {
     cluster.nodes[&2].disk.set_sync_time(SECOND);
     let mut voter = pb::raft_client::RaftClient::new(cluster.channel(2));
     let mut rival = voter.clone();
-    let (vote, early) = tokio::join!(voter.vote(vote_request(9)), async {
+    let term = cluster.node(2).status().term.get();
+    let (vote, early) = tokio::join!(voter.vote(vote_request(term + 1)), async {
         tokio::time::sleep(SECOND / 2).await;
-        rival.pre_vote(vote_request(10)).await
+        rival.pre_vote(vote_request(term + 2)).await
     });
-    let late = rival.pre_vote(vote_request(10)).await;
+    let late = rival.pre_vote(vote_request(term + 2)).await;
     assert_eq!(
         [vote, early, late].map(|it| it.unwrap().into_inner().granted),
         [true, false, true]
@@ -157,7 +158,7 @@ fn vote_request(term: u64) -> tonic::Request<pb::VoteRequest> {
             committed: false,
         }),
         last_log_id: Some(pb::LogId {
-            term: 8,
+            term: term - 1,
             member_id: 3,
             index: 999,
         }),

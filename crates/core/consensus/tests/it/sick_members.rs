@@ -178,11 +178,11 @@ async fn leader_whose_transfer_has_failed_can_be_elected_again() {
     // Neither of the other members can request votes.
     cluster.network.isolate(3);
     cluster.network.refuse(2, 1);
+    let term = cluster.node(1).status().term;
     assert_eq!(
         cluster.node(1).succession().transfer_leadership(target, SECOND).await,
         None
     );
-    let term = cluster.node(1).status().term;
     eventually("later leadership", || {
         cluster
             .node(1)

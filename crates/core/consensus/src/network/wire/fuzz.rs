@@ -104,14 +104,13 @@ fn append_messages_reject_damaged_bytes() {
 
 #[test]
 fn vote_messages_reject_damaged_bytes() {
-    let requests = (vote(), option::of(log_id()), any::<bool>());
-    let requests = requests.prop_map(|(vote, last_log_id, leadership_transfer)| pb::VoteRequest {
+    let requests = (vote(), option::of(log_id())).prop_map(|(vote, last_log_id)| pb::VoteRequest {
         vote: Some(vote),
         last_log_id,
-        leadership_transfer,
+        leadership_transfer: false,
     });
     fuzz("vote_request_from_wire", requests, |message| {
-        vote_request_from_wire(message).map(|request| vote_request_to_wire(&request))
+        vote_request_from_wire(message, None).map(|request| vote_request_to_wire(&request))
     });
     let responses = (vote(), option::of(log_id()), any::<bool>());
     let responses = responses.prop_map(|(vote, last_log_id, granted)| pb::VoteResponse {

@@ -10,7 +10,7 @@ fn log_id(index: u64) -> LogId {
     LogId::new(LeaderId { term: 4, node_id: 2 }, index)
 }
 
-fn entry(index: u64, payload: EntryPayload<EncodedCommand, u64, MemberInfo>) -> Entry {
+fn entry(index: u64, payload: EntryPayload<EncodedCommand, Membership>) -> Entry {
     Entry {
         log_id: log_id(index),
         payload: payload.into(),
@@ -52,11 +52,14 @@ fn append_request_round_trips() {
 
 #[test]
 fn append_and_transfer_results_round_trip() {
-    let results: [StreamAppendResult<TypeConfig>; 4] = [
+    let results: [AppendResult<TypeConfig>; 4] = [
         Ok(None),
         Ok(Some(log_id(3))),
-        Err(StreamAppendError::Conflict(log_id(3))),
-        Err(StreamAppendError::HigherVote(Vote::new(9, 1))),
+        Err(AppendError::Conflict {
+            log_id: log_id(3),
+            hint: None,
+        }),
+        Err(AppendError::HigherVote(Vote::new(9, 1))),
     ];
     for result in results {
         assert_eq!(append_result_from_wire(append_result_to_wire(&result)).unwrap(), result);
@@ -125,5 +128,24 @@ fn message_without_a_required_field_is_rejected() {
         assert!(append_from_wire(request).is_err());
     }
     assert!(append_result_from_wire(pb::AppendResponse { result: None }).is_err());
-    assert!(vote_request_from_wire(pb::VoteRequest::default()).is_err());
+    assert!(vote_request_from_wire(pb::VoteRequest::default(), None).is_err());
+}
+
+#[test]
+fn transfer_ends_only_the_lease_of_the_leader_in_the_term_before() {
+    for (is_transfer, own_term, ends_lease) in [(true, 6, true), (true, 7, false), (true, 5, false), (false, 6, false)]
+    {
+        let request = pb::VoteRequest {
+            vote: Some(vote_to_wire(&Vote::new(7, 3))),
+            last_log_id: None,
+            leadership_transfer: is_transfer,
+        };
+        let own = Vote::new_committed(own_term, 1);
+        let parsed = vote_request_from_wire(request, Some(own)).unwrap();
+        assert_eq!(
+            parsed.leadership_transfer_from,
+            ends_lease.then_some(own),
+            "term {own_term}"
+        );
+    }
 }
