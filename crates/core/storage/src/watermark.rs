@@ -8,7 +8,7 @@
 //! * It is lowered, durably, before the log is truncated below it.
 //! * It lags at most by [`INTERVAL`], or the time of ten syncs if that is longer, and the duration of one write.
 
-use std::{io, path::PathBuf, time::Duration};
+use std::{fs::File, io, os::unix::fs::FileExt as _, path::PathBuf, time::Duration};
 
 use bytes::Bytes;
 use quorate_model::envelope::{self, DecodeError, Kind};
@@ -39,7 +39,8 @@ pub(crate) struct LogEnd {
     pub(crate) checksum: u32,
 }
 
-/// The watermark in a file, which is replaced by rename.
+/// The watermark in a file. Entries wait while it is written, so a value of the same length is overwritten in place:
+/// that takes one sync instead of two, and no commit of the file system's journal. Disks write a sector atomically.
 #[derive(Debug)]
 pub struct FileWatermark {
     path: PathBuf,
@@ -76,6 +77,12 @@ impl WatermarkSlot for FileWatermark {
     }
 
     fn store(&mut self, bytes: &[u8]) -> io::Result<()> {
-        files::replace(&self.path, bytes)
+        match File::options().write(true).open(&self.path) {
+            Ok(file) if file.metadata()?.len() == bytes.len() as u64 => {
+                file.write_all_at(bytes, 0)?;
+                file.sync_data()
+            }
+            Ok(_) | Err(_) => files::replace(&self.path, bytes),
+        }
     }
 }

@@ -7,8 +7,8 @@ use crate::{
     watermark::{INTERVAL, LogEnd, WatermarkSlot},
 };
 
-/// A write of the watermark takes two syncs, during which entries wait. A slow disk gets the time of this many syncs
-/// between two writes.
+/// A write of the watermark takes one or two syncs, during which entries wait. A slow disk gets the time of this many
+/// syncs between two writes.
 const SYNCS_PER_INTERVAL: u32 = 10;
 
 pub(super) struct Watermark {
