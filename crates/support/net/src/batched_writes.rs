@@ -23,12 +23,15 @@ const INITIAL_CAPACITY: usize = 4 * 1024;
 /// tokio polls a task that the running task has woken before older ready tasks. Without the buffer, the first response
 /// of a connection is therefore written alone, and so is each of the others.
 ///
-/// HTTP/2 reads whenever its task is polled. Reading writes the buffer, so `poll_flush` does not wait for it.
+/// Whenever its task is polled, HTTP/2 reads, writes, and then flushes. So a read shows that the other tasks have run,
+/// and the flush after it writes the buffer, with what they have added. Any other flush does not wait for the buffer.
 pub struct BatchedWrites {
     io: BoxIo,
     /// Each write polls the connection twice, mostly while there is nothing to read.
     reads: PollGate,
     buffer: BytesMut,
+    /// Whether the connection has been read since the buffer got its first bytes.
+    is_due: bool,
     /// Whether data was written to `io` since its last flush.
     is_unflushed: bool,
     is_http2: bool,
@@ -51,6 +54,7 @@ impl BatchedWrites {
             io,
             reads: PollGate::default(),
             buffer: BytesMut::new(),
+            is_due: false,
             is_unflushed: false,
             is_http2: false,
         }
@@ -84,10 +88,7 @@ impl BatchedWrites {
 
 impl AsyncRead for BatchedWrites {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        // If the socket accepts no more data, the task is woken when it does. Reading must go on in the meantime.
-        if let Poll::Ready(Err(error)) = self.poll_drain(cx) {
-            return Poll::Ready(Err(error));
-        }
+        self.is_due = true;
         if !self.is_http2 {
             return self.io.as_mut().poll_read(cx, buf);
         }
@@ -117,6 +118,7 @@ impl AsyncWrite for BatchedWrites {
         }
         if self.buffer.is_empty() {
             self.buffer.reserve(INITIAL_CAPACITY.max(len));
+            self.is_due = false;
             // Polls the task again after the others that are ready.
             cx.waker().wake_by_ref();
         }
@@ -133,6 +135,12 @@ impl AsyncWrite for BatchedWrites {
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.buffer.is_empty() {
             return self.poll_drain(cx);
+        }
+        // If the socket accepts no more data, the task is woken when it does. Reading must go on in the meantime.
+        if self.is_due
+            && let Poll::Ready(Err(error)) = self.poll_drain(cx)
+        {
+            return Poll::Ready(Err(error));
         }
         Poll::Ready(Ok(()))
     }
@@ -193,14 +201,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn responses_are_written_together_by_the_next_read() {
+    async fn responses_are_written_together_by_the_flush_after_the_next_read() {
         let (mut connection, mut far, writes) = connection(1_000);
-        for response in ["one", "two", "three"] {
+        for response in ["one", "two"] {
             connection.write_all(response.as_bytes()).await.unwrap();
             connection.flush().await.unwrap();
         }
         assert!(writes.lock().is_empty());
         assert!(poll!(Box::pin(connection.read_u8())).is_pending());
+        connection.write_all(b"three").await.unwrap();
+        connection.flush().await.unwrap();
         assert_eq!(*writes.lock(), [11]);
         let mut received = [0; 11];
         far.read_exact(&mut received).await.unwrap();
@@ -220,9 +230,10 @@ mod tests {
             assert!(reading.is_pending());
             let written = Pin::new(&mut connection).poll_write(cx, b"!");
             assert!(written.is_ready());
-            if polls == 3 { Poll::Ready(()) } else { Poll::Pending }
+            if polls == 2 { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;
+        connection.flush().await.unwrap();
         let mut received = [0; 10];
         far.read_exact(&mut received).await.unwrap();
         assert_eq!(&received, b"response!!");
