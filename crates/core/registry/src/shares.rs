@@ -3,7 +3,7 @@
 mod fair_queue;
 mod limit_reports;
 
-use std::{collections::HashMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
 use parking_lot::{Mutex, MutexGuard};
 
@@ -29,7 +29,7 @@ pub struct Shares {
 struct Usage {
     total: usize,
     /// Contains only callers that use something.
-    by_caller: HashMap<CallerKey, usize>,
+    by_caller: BTreeMap<CallerKey, usize>,
 }
 
 /// A part of a limit, in use until this is dropped.

@@ -4,6 +4,7 @@ mod access;
 mod admission;
 mod cluster;
 mod error;
+mod frequent;
 mod governance;
 mod health;
 mod keys;
@@ -45,6 +46,7 @@ use tonic::service::Routes;
 
 use access::AccessService;
 use cluster::ClusterService;
+use frequent::FrequentMethods;
 use governance::GovernanceService;
 use keys::KeysService;
 use leases::LeasesService;
@@ -80,7 +82,7 @@ pub fn services(registry: &Registry, serving: watch::Receiver<bool>, stopping: &
     };
     let generated = Routes::default()
         .add_service(RegistryServer::new(RegistryService::new(limits)).max_decoding_message_size(len_max))
-        .add_service(LeasesServer::new(leases).max_decoding_message_size(limits.lease_request_len_max))
+        .add_service(LeasesServer::new(leases.clone()).max_decoding_message_size(limits.lease_request_len_max))
         .add_service(KeysServer::new(KeysService).max_decoding_message_size(len_max))
         .add_service(LocksServer::new(locks).max_decoding_message_size(len_max))
         .add_service(ClusterServer::new(ClusterService).max_decoding_message_size(len_max))
@@ -105,6 +107,10 @@ pub fn services(registry: &Registry, serving: watch::Receiver<bool>, stopping: &
         .route_service(keys::watch::PATH, streaming::service(len_max, watch_keys));
     Services {
         router: router.with_state(()),
-        resolve: ResolveService::new(RegistryService::new(limits)),
+        frequent: FrequentMethods {
+            resolve: ResolveService::new(RegistryService::new(limits)),
+            registry: RegistryService::new(limits),
+            leases,
+        },
     }
 }

@@ -12,7 +12,7 @@
 //! callers. Renewals and health checks do not wait for the other requests of their caller, because leases would lapse.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::BTreeMap,
     future::poll_fn,
     pin::Pin,
     sync::{
@@ -51,7 +51,7 @@ const ROUND_WAIT_MAX: Duration = Duration::from_millis(20);
 const POLL_TIME_MIN: Duration = Duration::from_micros(2);
 
 /// The requests of a caller that have a common budget.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Account {
     pub(crate) caller: CallerKey,
     /// Renewals and health checks do not wait for other requests of the same caller.
@@ -71,7 +71,7 @@ pub(crate) struct Turns {
 #[derive(Debug, Default)]
 struct State {
     /// Accounts with requests, and those that have used processor time in this round.
-    accounts: HashMap<Account, AccountState>,
+    accounts: BTreeMap<Account, AccountState>,
     next_place: u64,
     /// Handlers of this round that have not run yet.
     woken: usize,

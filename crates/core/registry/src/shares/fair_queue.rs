@@ -1,7 +1,7 @@
 //! A queue for a limited capacity, which admits callers in turn.
 
 use std::{
-    collections::{BTreeMap, HashMap, VecDeque},
+    collections::{BTreeMap, VecDeque},
     sync::Arc,
     time::Duration,
 };
@@ -38,7 +38,7 @@ struct State {
     free: usize,
     next: u64,
     /// Contains only callers with operations.
-    callers: HashMap<CallerKey, CallerState>,
+    callers: BTreeMap<CallerKey, CallerState>,
     /// The callers with waiting operations, in the order of their turns.
     turns: VecDeque<CallerKey>,
     /// When several callers used the queue last.
@@ -90,7 +90,7 @@ impl FairQueue {
         let state = State {
             free: capacity,
             next: 0,
-            callers: HashMap::new(),
+            callers: BTreeMap::new(),
             turns: VecDeque::new(),
             shared_at: None,
         };

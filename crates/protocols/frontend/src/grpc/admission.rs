@@ -23,8 +23,8 @@ use tower::Service as _;
 
 use super::{
     error,
+    frequent::FrequentMethods,
     methods::{self, Method},
-    registry::{RESOLVE_PATH, ResolveService},
 };
 use response_body::{ResponseBody, ResponseKind};
 
@@ -35,8 +35,7 @@ pub(super) use response_body::{len_max, unary_response};
 #[derive(Debug, Clone)]
 pub struct Services {
     pub(super) router: Router,
-    /// The most frequent call avoids the allocations of the router and of tonic.
-    pub(super) resolve: ResolveService,
+    pub(super) frequent: FrequentMethods,
 }
 
 /// The origin of a request body.
@@ -92,9 +91,10 @@ impl Services {
         mut body: Body,
         source: Source,
     ) -> Result<Response, Status> {
-        if method.path == RESOLVE_PATH {
-            body = match request_body::in_time(call, short_request::read(body)).await? {
-                Ok(message) => return self.resolve.respond(call, message, len_max(&head.headers)).await,
+        if !method.is_stream {
+            let handle = |message: &[u8]| self.frequent.respond(call, method, message, len_max(&head.headers));
+            body = match request_body::in_time(call, short_request::read(body, handle)).await? {
+                Ok(responding) => return responding.await,
                 Err(body) => body,
             };
         }

@@ -28,7 +28,7 @@ use super::{
 };
 use batch::ParsedItems;
 
-pub(super) use resolve::{RESOLVE_PATH, ResolveService};
+pub(super) use resolve::ResolveService;
 
 /// Implements the registry service. `Resolve` is served by [`ResolveService`], which caches responses.
 #[derive(Debug, Clone)]

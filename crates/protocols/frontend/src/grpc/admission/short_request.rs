@@ -1,4 +1,4 @@
-//! Decodes a request that consists of one short message, without the streaming decoder of tonic.
+//! Reads a request that consists of one short message, without the streaming decoder of tonic.
 //!
 //! All other requests are left to tonic, so that they have its limits and errors.
 
@@ -7,15 +7,14 @@ use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use http_body_util::{BodyExt as _, BodyStream, StreamBody};
 use hyper::body::Frame;
-use prost::Message;
 
 use crate::grpc::PREFIX_LEN;
 
 /// The longest message. It is too short for the limits of memory and of elements to apply.
 const LEN_MAX: usize = 1 << 10;
 
-/// Returns the message, or else a body with the same content.
-pub(super) async fn read<M: Message + Default>(mut body: Body) -> Result<M, Body> {
+/// Returns what `accept` makes of the message, or else a body with the same content.
+pub(super) async fn read<T>(mut body: Body, accept: impl FnOnce(&[u8]) -> Option<T>) -> Result<T, Body> {
     let mut received = Vec::new();
     while let Some(frame) = body.frame().await {
         match frame.as_ref().ok().and_then(Frame::data_ref) {
@@ -27,9 +26,9 @@ pub(super) async fn read<M: Message + Default>(mut body: Body) -> Result<M, Body
         }
     }
     if announced_len(&received).is_some_and(|len| PREFIX_LEN + len == received.len())
-        && let Ok(message) = M::decode(&received[PREFIX_LEN..])
+        && let Some(accepted) = accept(&received[PREFIX_LEN..])
     {
-        return Ok(message);
+        return Ok(accepted);
     }
     Err(Body::from(received))
 }
@@ -51,8 +50,13 @@ mod tests {
     use std::convert::Infallible;
 
     use futures::FutureExt as _;
+    use prost::Message as _;
 
     use super::*;
+
+    fn decode(message: &[u8]) -> Option<String> {
+        String::decode(message).ok()
+    }
 
     fn framed(text: &str) -> Vec<u8> {
         let message = text.to_owned().encode_to_vec();
@@ -68,7 +72,7 @@ mod tests {
         let short = framed("cart");
         for len in [1, 5, 7, 4_096] {
             let body = |bytes: &[u8]| Body::from_stream(stream::iter(pieces(bytes, len)));
-            assert_eq!(read::<String>(body(&short)).await.unwrap(), "cart");
+            assert_eq!(read(body(&short), decode).await.unwrap(), "cart");
             for other in [
                 Vec::new(),
                 short[..8].to_vec(),
@@ -78,7 +82,7 @@ mod tests {
                 vec![1, 0, 0, 0, 0],
                 vec![0, 0, 0, 0, 1, 0xff],
             ] {
-                let returned = read::<String>(body(&other)).await.unwrap_err();
+                let returned = read(body(&other), decode).await.unwrap_err();
                 assert_eq!(axum::body::to_bytes(returned, usize::MAX).await.unwrap(), other);
             }
         }
@@ -87,7 +91,7 @@ mod tests {
     #[test]
     fn long_message_is_passed_on_after_its_prefix() {
         let body = Body::from_stream(stream::iter(pieces(&[0, 1, 0, 0, 0], 5)).chain(stream::pending()));
-        let result = read::<String>(body).now_or_never();
+        let result = read(body, decode).now_or_never();
         assert!(matches!(result, Some(Err(_))), "{result:?}");
     }
 }

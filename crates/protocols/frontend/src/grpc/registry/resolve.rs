@@ -21,9 +21,6 @@ use tonic::Status;
 use super::{RegistryService, response, status};
 use crate::grpc::admission::unary_response;
 
-/// The path of the method.
-pub(in crate::grpc) const RESOLVE_PATH: &str = "/quorate.registry.v1.Registry/Resolve";
-
 /// Bytes of cached responses: about ten thousand services with ten instances each, or two of the longest.
 const CACHE_LEN_MAX: usize = 33 << 20;
 
