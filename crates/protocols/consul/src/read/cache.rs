@@ -15,8 +15,8 @@ use crate::{
     reply,
 };
 
-/// The size of the cache: twice the response for the largest usual service.
-pub(crate) const CACHE_LEN_MAX: usize = 32 << 20;
+/// The size of the cache: twice the entry for 10,000 instances of 1.3 KB each, which has the response and its rows.
+pub(crate) const CACHE_LEN_MAX: usize = 64 << 20;
 
 /// The largest entry with rows. The cache rejects entries above half of its size, and adds its own overhead.
 const ENTRY_LEN_MAX: usize = CACHE_LEN_MAX / 2 - 4096;
