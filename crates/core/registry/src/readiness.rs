@@ -77,7 +77,11 @@ impl Readiness {
 
     /// Records the result of a measurement: the last time at which this member was up to date.
     pub(crate) fn record_measurement(&self, fresh_as_of: Option<Duration>) {
-        self.fresh_as_of.send_replace(fresh_as_of);
+        self.fresh_as_of.send_if_modified(|last| {
+            // A ready member only stays ready by a newer measurement, which is not worth waking another thread.
+            let is_newer = std::mem::replace(last, fresh_as_of) < fresh_as_of;
+            !(is_newer && self.is_ready())
+        });
     }
 
     /// Updates the readiness continuously. Runs on another runtime than raft, so that readiness ends when the raft

@@ -18,14 +18,14 @@ use quorate_state::{
     Command, State,
     applied_entry::{AppliedEntry, EntryObserver},
 };
-use tokio::time::timeout;
+use tokio::{sync::Notify, time::sleep};
 
 use crate::{
     derive::derive,
     store::{Batch, Store},
 };
 
-/// The time between batches, unless a reader asks earlier.
+/// How long a batch is collected, unless a reader asks earlier.
 const INTERVAL: Duration = Duration::from_millis(100);
 
 /// The estimated memory of the queue: some 200,000 encoded events.
@@ -51,6 +51,8 @@ const ORDINARY_BYTES_MAX: usize = 2 * limits::BATCH_ITEMS_MAX * CHANGE_BYTES;
 pub struct Recorder {
     store: Store,
     queue: Arc<Mutex<Queue>>,
+    /// Notified by the first change of the queue, so that an idle recorder needs no timer.
+    batch_begun: Arc<Notify>,
     /// Locked while a batch is recorded, which keeps batches in order.
     recording: Arc<Mutex<()>>,
     /// Locked while an entry with unlisted events is encoded.
@@ -81,6 +83,7 @@ impl Recorder {
         Self {
             store,
             queue: Arc::default(),
+            batch_begun: Arc::default(),
             recording: Arc::default(),
             encoding_unlisted: Arc::default(),
         }
@@ -94,7 +97,15 @@ impl Recorder {
     /// Records the queued entries, forever.
     pub async fn run(self) {
         loop {
-            let _ = timeout(INTERVAL, self.store.recorder_wakeup().notified()).await;
+            let collected = async {
+                self.batch_begun.notified().await;
+                sleep(INTERVAL).await;
+            };
+            tokio::select! {
+                biased;
+                () = self.store.recorder_wakeup().notified() => {}
+                () = collected => {}
+            }
             self.record_batch();
         }
     }
@@ -171,6 +182,9 @@ impl EntryObserver for Recorder {
         }
         let mut queue = self.queue.lock();
         let before = queue.bytes;
+        if queue.items.is_empty() {
+            self.batch_begun.notify_one();
+        }
         if before >= QUEUE_BYTES_MAX + RESERVE_BYTES {
             queue.skipped = Some(entry.revision);
             return;
@@ -202,6 +216,7 @@ impl EntryObserver for Recorder {
         if let Some(cluster) = state.cluster() {
             self.store.set_cluster(cluster.id, cluster.epoch);
             self.queue.lock().skipped = Some(state.revision());
+            self.batch_begun.notify_one();
         }
     }
 }

@@ -18,10 +18,11 @@ use std::{
 
 use hyper::{Request, Version};
 use parking_lot::{Mutex, MutexGuard};
+use quorate_consensus::runtime::sleep_to_tick;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     task::yield_now,
-    time::{Instant, Sleep, sleep, sleep_until},
+    time::{Instant, Sleep, sleep_until},
 };
 
 /// How long a read may take if its client has closed the connection. Longer reads usually wait for changes.
@@ -31,7 +32,7 @@ const READ_TIME_MAX: Duration = Duration::from_secs(1);
 const WRITE_TIME_MAX: Duration = Duration::from_secs(15);
 
 /// The interval at which a server notes that it runs.
-const TICK: Duration = Duration::from_millis(200);
+const TICK: Duration = Duration::from_millis(250);
 
 /// A longer time between two ticks is a pause. Clients rarely give up sooner.
 const PAUSE_MIN: Duration = Duration::from_millis(700);
@@ -70,7 +71,7 @@ impl Pauses {
     pub(crate) async fn watch(&self) {
         loop {
             self.has_just_resumed();
-            sleep(TICK).await;
+            sleep_to_tick(TICK).await;
         }
     }
 

@@ -2,11 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use quorate_consensus::Consensus;
+use quorate_consensus::{Consensus, runtime::sleep_to_tick};
 use quorate_model::Clock;
 use quorate_registry::{TaskPolicy, Tasks};
 use quorate_storage::Watchdog;
-use tokio::time::{MissedTickBehavior, interval};
 
 use super::disk::OpenDisk;
 use crate::{config::DiskReserve, node::disk::space::DiskMonitor};
@@ -31,9 +30,7 @@ pub(super) fn start(
 
 /// Checks whether the writer makes progress. If not, the log fails, and the node with it.
 async fn check_writer(mut watchdog: Watchdog) {
-    let mut tick = interval(WRITER_INTERVAL);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     while watchdog.check().is_ok() {
-        tick.tick().await;
+        sleep_to_tick(WRITER_INTERVAL).await;
     }
 }

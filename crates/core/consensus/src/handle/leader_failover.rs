@@ -6,7 +6,7 @@
 //! a pre-vote. See docs/adr/0016-fast-leader-failover.md.
 //!
 //! Raft would let a member that has released its leader accept any candidate for as long as that leader leads. So a
-//! later raft message of the leader undoes the release. A follower counts silence in steps of one interval, so that its
+//! later raft message of the leader undoes the release. A follower counts silence in steps of two pings, so that its
 //! own pauses do not count.
 
 use std::{io, time::Duration};
@@ -60,7 +60,7 @@ impl Succession<'_> {
     async fn watch_leaders(self) -> Result<(), Fatal<TypeConfig>> {
         let follows = |metrics: &ServerMetrics| metrics.vote.committed && metrics.vote.leader_id.node_id != metrics.id;
         let silence_max = self.consensus.timing.silence_max();
-        let step = self.consensus.timing.ping_interval();
+        let step = 2 * self.consensus.timing.ping_interval();
         loop {
             self.consensus.wait_server_metrics(follows).await;
             let vote = self.consensus.raft.server_metrics().borrow_watched().vote;

@@ -36,13 +36,13 @@ use std::{
 use async_recursion::async_recursion as boxed;
 use futures::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
-use quorate_consensus::Consensus;
+use quorate_consensus::{Consensus, runtime::sleep_to_tick};
 use quorate_model::{Clock, Leadership, LeaseId, Load, Renewal, ResolvedInstance, Revision};
 use quorate_peers::{RenewalError, RenewalHandler, RenewalReplication, RenewalSnapshot, ReplicationOutcome};
 use quorate_state::{Command, LeaseRecord, State};
 use tokio::{
     sync::watch,
-    time::{Instant, MissedTickBehavior, interval, sleep, timeout_at},
+    time::{Instant, sleep, timeout_at},
 };
 
 use crate::{Error, Share, TaskPolicy, Tasks, deadline::Deadline, read::Reader, readiness::Readiness};
@@ -478,10 +478,7 @@ fn index_of(leases: &[(LeaseId, Option<Load>)], id: LeaseId) -> Option<usize> {
 
 /// Advances the lease clock and processes due leases. Never returns.
 async fn run_lease_clock(shared: Arc<Shared>, readiness: Readiness) {
-    let mut ticks = interval(lease_clock::TICK);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        ticks.tick().await;
         // During a preparation, balancers send no renewals, and reports to the Consul API wait for its index.
         let accepts_renewals = !readiness.is_preparing() && !shared.consensus.view().needs_upgrade();
         let mut confirmed = shared.reader.fresh_as_of().filter(|_| accepts_renewals);
@@ -501,6 +498,7 @@ async fn run_lease_clock(shared: Arc<Shared>, readiness: Readiness) {
             tokio::task::yield_now().await;
         }
         shared.publish_load_changes();
+        sleep_to_tick(lease_clock::TICK).await;
     }
 }
 

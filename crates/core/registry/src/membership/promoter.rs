@@ -16,7 +16,7 @@ use super::{
 use crate::{TaskPolicy, Tasks};
 
 /// The interval between checks.
-const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Delays between retries of a failed change. Retries never end, but become rare.
 pub(super) const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(10));

@@ -27,7 +27,7 @@ use decision::{PendingExchange, SpareStep, blocked, decide, unusable_spares};
 use history::History;
 
 /// The interval between observations.
-const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The minimum time between two test entries, so that a changing decision does not fill the log.
 const TEST_INTERVAL: Duration = Duration::from_secs(1);

@@ -2,13 +2,10 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use quorate_consensus::{Consensus, DiskSpace, Shortage};
+use quorate_consensus::{Consensus, DiskSpace, Shortage, runtime::sleep_to_tick};
 use quorate_storage::{Ballast, DataDir, MemoryDisk};
 use quorate_timeline::Store;
-use tokio::{
-    task::spawn_blocking,
-    time::{MissedTickBehavior, interval, timeout},
-};
+use tokio::{task::spawn_blocking, time::timeout};
 
 use super::{DiskHandle, OpenDisk};
 use crate::{config::DiskReserve, node::timeline};
@@ -81,14 +78,12 @@ impl DiskMonitor {
     }
 
     pub(in crate::node) async fn run(mut self) {
-        let mut tick = interval(INTERVAL);
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            tick.tick().await;
             match self.sample().await {
                 Ok(sample) => self.apply(sample).await,
                 Err(error) => tracing::warn!(%error, "cannot determine the free disk space"),
             }
+            sleep_to_tick(INTERVAL).await;
         }
     }
 
