@@ -346,9 +346,9 @@ async fn leader_dies_in_the_middle_of_a_change() -> bool {
         member.pause_and_wait().await;
     }
     let client = leader.client().clone();
-    let learner = cluster.member(4).id();
-    let mut promoting = JoinSet::new();
-    promoting.spawn(async move { client.promote_member(learner).await });
+    let (old, learner) = (others[0].id(), cluster.member(4).id());
+    let mut replacing = JoinSet::new();
+    replacing.spawn(async move { client.replace_member(old, learner).await });
     eventually(READY_WITHIN, "the change is in the leader's log", async || {
         let now = last_log().await.map_err(|error| error.to_string())?;
         ensure(now > before, now.to_string())
@@ -358,21 +358,18 @@ async fn leader_dies_in_the_middle_of_a_change() -> bool {
     for member in &others {
         member.resume();
     }
-    let _unknown = promoting.join_next().await;
+    let _unknown = replacing.join_next().await;
 
-    let survivors = list(&cluster).await;
-    let finished = others.iter().any(|member| member.log().contains("change=Finish"));
-    if survivors
-        .members
-        .iter()
-        .any(|member| member.id.get() == 4 && member.voter)
-    {
-        wait_for_voters(&cluster, &[1, 2, 3, 4]).await;
-    }
     write(&cluster, "after").await;
+    let survivors = list(&cluster).await.members;
+    let has_begun = survivors.iter().any(|member| member.id == learner && member.voter);
+    let mut voters = vec![1, 2, 3, 4];
+    voters.retain(|id| *id != if has_begun { old.get() } else { learner.get() });
+    wait_for_voters(&cluster, &voters).await;
     leader.start();
     leader.wait_ready().await;
+    let finished = others.iter().any(|member| member.log().contains("change=Finish"));
+    cluster.forget(old.get());
     cluster.converge(SETTLED_WITHIN).await;
-    assert!(!list(&cluster).await.changing);
-    finished || others.iter().any(|member| member.log().contains("change=Finish"))
+    finished
 }

@@ -200,11 +200,13 @@ impl<'a> MemberChanges<'a> {
         metrics.membership_config.membership().get_joint_config().len() > 1
     }
 
-    /// Whether the unfinished change removes this member. It may not receive the entry that finishes the change.
+    /// Whether the last membership lacks this member, or its unfinished change removes it. A removed member may not learn
+    /// of the commit.
     pub fn is_leaving(self) -> bool {
         let metrics = self.consensus.metrics();
         let metrics = metrics.borrow_watched();
-        departing_voters(metrics.membership_config.membership()).contains(&metrics.id)
+        let membership = metrics.membership_config.membership();
+        membership.get_node(&metrics.id).is_none() || departing_voters(membership).contains(&metrics.id)
     }
 
     /// Returns the members of the last membership if it is committed. An allocated member id that is not among them
@@ -254,10 +256,12 @@ fn plan(membership: &Membership, change: MembershipChange) -> Plan {
         MembershipChange::Replace { old, new } => {
             (vec![inherit_target_role(membership, old, new), Some(leave(old))], true)
         }
-        MembershipChange::Finish => (
-            vec![Some(ChangeMembers::RemoveNodes(departing_voters(membership)))],
-            true,
-        ),
+        MembershipChange::Finish => {
+            // Only a change of the voters ends a joint configuration, even if it adds none.
+            let end_joint = ChangeMembers::AddVoterIds(BTreeSet::new());
+            let depart = ChangeMembers::RemoveNodes(departing_voters(membership));
+            (vec![Some(end_joint), Some(depart)], true)
+        }
     };
     let successor = reassign_successor(membership, change);
     let change = ChangeMembers::Batch(changes.into_iter().flatten().chain(successor).collect());
@@ -395,13 +399,15 @@ fn change_error(error: ClientWriteError<TypeConfig>) -> MembershipError {
             MembershipError::OutcomeUnknown("the leader changed before it was committed".to_owned())
         }
         // `PreconditionFailed`: the membership has changed since this member read it.
-        ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_))
+        ClientWriteError::ChangeMembershipError(
+            ChangeMembershipError::InProgress(_) | ChangeMembershipError::UncommittedLeaderLog(_),
+        )
         | ClientWriteError::PreconditionFailed(_) => MembershipError::InProgress,
         ClientWriteError::ChangeMembershipError(error) => MembershipError::Refused(error.to_string()),
     }
 }
 
-/// A change of the voters takes two entries. openraft does not report which of them failed because this member no
+/// A change of several voters takes two entries. openraft does not report which of them failed because this member no
 /// longer leads. If the membership has changed since, the first entry may have been committed: the change is not
 /// undone, and the next leader finishes it.
 fn check_partial_change(error: MembershipError, is_unchanged: bool) -> MembershipError {

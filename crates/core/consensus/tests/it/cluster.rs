@@ -277,6 +277,8 @@ impl Cluster {
 
     /// Starts leader failover on all members, and waits until each watches the leader.
     pub(crate) async fn start_leader_failover(&mut self, leader: u64) {
+        // The last member may have been promoted before it has received any entry.
+        self.converge().await;
         let followers = || (1..).take(self.nodes.len()).filter(|id| *id != leader);
         let before: Vec<usize> = followers().map(|id| self.network.connections(id, leader)).collect();
         let watched = followers().collect::<Vec<u64>>();

@@ -65,11 +65,7 @@ async fn run(membership: Membership, reader: Reader<Consensus>) {
 
 impl Membership {
     fn may_be_removed(&self, staleness: Option<Duration>) -> bool {
-        let settled = self.consensus.membership().committed_members();
-        let is_missing = settled.is_some_and(|members| !members.contains(&self.own_id()));
-        is_missing
-            || self.consensus.membership().is_leaving()
-            || staleness.is_none_or(|staleness| staleness > SILENCE_MAX)
+        self.consensus.membership().is_leaving() || staleness.is_none_or(|staleness| staleness > SILENCE_MAX)
     }
 
     /// Queries the other members, until one reports that this member was removed.

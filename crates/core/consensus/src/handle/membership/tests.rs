@@ -1,5 +1,7 @@
 //! The planned changes record which members stay, so that another leader can finish them.
 
+use openraft::membership::RaftMembershipEdit as _;
+
 use super::*;
 
 fn id(id: u64) -> MemberId {
@@ -120,16 +122,14 @@ fn no_voter_departs_without_an_unfinished_change() {
 fn finish_removes_departed_voters_but_not_demoted_ones() {
     let finish = |target_roles| {
         let half_done = membership(&[&[1, 2, 3], &[1, 2, 4]], target_roles);
-        plan(&half_done, MembershipChange::Finish)
+        let Plan { change, retain } = plan(&half_done, MembershipChange::Finish);
+        let finished = change.apply(&half_done, retain).unwrap();
+        assert_eq!(*finished.get_joint_config(), [BTreeSet::from([1, 2, 4])]);
+        finished.non_write_voter_ids().collect::<Vec<_>>()
     };
-    let leave = |ids: &[u64]| batch([ChangeMembers::RemoveNodes(ids.iter().copied().collect())], true);
-    assert_eq!(finish([V, V, V, V]), leave(&[3]), "member 3 was removed or replaced");
-    assert_eq!(finish([V, V, L, V]), leave(&[]), "member 3 was demoted");
-    assert_eq!(
-        finish([V, V, TargetRole::Spare, V]),
-        leave(&[]),
-        "member 3 became a spare"
-    );
+    assert!(finish([V, V, V, V]).is_empty(), "member 3 was removed or replaced");
+    assert_eq!(finish([V, V, L, V]), [3], "member 3 was demoted");
+    assert_eq!(finish([V, V, TargetRole::Spare, V]), [3], "member 3 became a spare");
 }
 
 #[test]
