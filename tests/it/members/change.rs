@@ -369,6 +369,7 @@ async fn leader_dies_in_the_middle_of_a_change() -> bool {
     leader.start();
     leader.wait_ready().await;
     let finished = others.iter().any(|member| member.log().contains("change=Finish"));
+    others[0].kill();
     cluster.forget(old.get());
     cluster.converge(SETTLED_WITHIN).await;
     finished

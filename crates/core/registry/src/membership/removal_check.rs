@@ -1,7 +1,7 @@
 //! Finds out whether this member was removed from the cluster.
 //!
 //! A removed member receives no notification, because the leader stops replicating to it. It therefore queries the
-//! other members in each of these cases: it is not part of its latest committed membership, its removal is in progress,
+//! other members in each of these cases: it is not part of its latest membership, its removal is in progress,
 //! or no quorum has confirmed its leader for some time. The other members forward the query to their leader, which
 //! reports a removal only after a quorum has confirmed it. A member in a minority partition gets no such report, and
 //! keeps waiting.
