@@ -17,6 +17,7 @@ mod cluster;
 mod comparison;
 mod failover;
 mod fleet;
+mod idle;
 mod journal;
 mod keys;
 mod medians;

@@ -10,7 +10,7 @@ use tokio::sync::{Mutex, MutexGuard};
 use super::{
     ComparePlan, Comparison, Stage, churn,
     cluster::Cluster,
-    failover, fleet,
+    failover, fleet, idle,
     journal::{Journal, Window, WindowResult},
     keys, memory,
     network::Firewall,
@@ -158,6 +158,7 @@ async fn measure(
             };
             result_of_calls(cluster, &cluster.run_load(&keys::balanced(plan)?).await?)
         }
+        Measurement::Idle => idle::measure(cluster, time).await,
         Measurement::Watch { watchers } => measure_watchers(cluster, watchers, time, watch).await,
         Measurement::Memory { leases } => {
             memory::fill(cluster, leases).await?;

@@ -50,6 +50,8 @@ pub(super) enum Measurement {
         instances: usize,
         at: CallTarget,
     },
+    /// Processor time of servers without clients, in each second.
+    Idle,
     /// Time until watchers receive a change.
     Watch { watchers: usize },
     /// Memory of the servers with leased instances.
@@ -176,6 +178,7 @@ const TABLE: &[Entry] = &[
         },
         peers: REGISTRIES,
     },
+    with_keys("idle", Measurement::Idle),
     renewing("renew", Workload::Renew),
     renewing("renew-each", Workload::RenewEach),
     watching("watch-1", 1),
@@ -330,7 +333,8 @@ impl Stage {
     pub(crate) fn unit(self) -> Unit {
         match self.0.work {
             Measurement::Calls { .. } | Measurement::KeyCalls { .. } => Unit::PerSecond,
-            Measurement::Watch { .. }
+            Measurement::Idle
+            | Measurement::Watch { .. }
             | Measurement::Failover(_)
             | Measurement::Partial(_)
             | Measurement::Restart(_)
@@ -393,7 +397,8 @@ impl Stage {
             | Measurement::Watch { .. }
             | Measurement::KeyCalls { .. }
             | Measurement::KeyWatch { .. } => true,
-            Measurement::Memory { .. }
+            Measurement::Idle
+            | Measurement::Memory { .. }
             | Measurement::Failover(_)
             | Measurement::Partial(_)
             | Measurement::Restart(_)
