@@ -36,6 +36,7 @@ use crate::{
     process::Process,
     rounds::{NextRound, Rounds},
     runtime::NodeRuntime,
+    server_changes::{self, ServerChanges},
     snapshot::SnapshotCache,
     stamping_log::StampingLog,
     state_machine::{self, QuorateRaft, StateMachine},
@@ -113,6 +114,7 @@ pub struct Consensus(ErasedArc<Components>);
 /// The components that all clones of a [`Consensus`] share.
 pub struct Components {
     raft: QuorateRaft,
+    server_changes: ServerChanges,
     identity: Identity,
     process: Arc<Process>,
     timing: Timing,
@@ -189,9 +191,10 @@ impl Consensus {
         let log = StampingLog::new(log, own, &wall_clock, &health, &leader_contact);
         let raft = Box::pin(Raft::new(own, config, network, log, state_machine)).await;
         let raft = raft.map_err(|error| StartError::Storage(error.to_string()))?;
-        let heartbeats = heartbeats::run(raft.clone(), Arc::clone(&health), timing);
+        let server_changes = server_changes::start(&raft);
+        let heartbeats = heartbeats::run(raft.clone(), server_changes.clone(), Arc::clone(&health), timing);
         drop(NodeRuntime::spawn(heartbeats));
-        let meters = Meters::start(&raft, hub.declared_counters().clone());
+        let meters = Meters::start(&raft, server_changes.clone(), hub.declared_counters().clone());
         if stored.vote().is_some() {
             wait_term_loaded(&raft).await;
         }
@@ -199,6 +202,7 @@ impl Consensus {
         Ok(Self(ErasedArc::new(Components {
             rounds: Rounds::start(raft.clone(), next_round),
             raft,
+            server_changes,
             identity,
             process: Arc::new(process),
             timing,
@@ -327,16 +331,17 @@ impl Consensus {
         }
     }
 
-    /// Waits until `condition` holds for the server metrics: the term, the leader and the state of this member. They
-    /// change rarely. The other metrics change with every entry, and would wake the waiting task thousands of times a
-    /// second.
+    /// Waits until `condition` holds for the server metrics: the term, the leader and the state of this member. Only
+    /// their changes wake the waiting task, and no entry does.
     pub(crate) async fn wait_server_metrics(&self, mut condition: impl FnMut(&ServerMetrics) -> bool) {
-        let mut metrics = self.raft.server_metrics();
+        let metrics = self.raft.server_metrics();
+        let mut changes = self.server_changes.clone();
+        changes.mark_unchanged();
         loop {
             if condition(&metrics.borrow_watched()) {
                 return;
             }
-            if metrics.changed().await.is_err() {
+            if changes.changed().await.is_err() {
                 std::future::pending::<()>().await;
             }
         }

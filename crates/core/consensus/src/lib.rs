@@ -28,6 +28,7 @@ mod problem;
 mod process;
 mod rounds;
 pub mod runtime;
+mod server_changes;
 mod snapshot;
 mod stamping_log;
 mod state_machine;

@@ -5,7 +5,10 @@ use std::sync::Arc;
 use openraft::{AsyncRuntime as _, async_runtime::WatchReceiver as _};
 use quorate_model::{Counter, CounterValue, Counters, DurationCounts, DurationHistogram};
 
-use crate::{error::ProposeError, runtime::NodeRuntime, state_machine::QuorateRaft, type_config::Applied};
+use crate::{
+    error::ProposeError, runtime::NodeRuntime, server_changes::ServerChanges, state_machine::QuorateRaft,
+    type_config::Applied,
+};
 
 /// What a node counts since its start.
 #[derive(Debug)]
@@ -37,12 +40,13 @@ pub struct Measurements {
 
 impl Meters {
     /// Starts to count. The task for it ends with raft.
-    pub(crate) fn start(raft: &QuorateRaft, counters: Counters) -> Arc<Self> {
+    pub(crate) fn start(raft: &QuorateRaft, server_changes: ServerChanges, counters: Counters) -> Arc<Self> {
         let changes = counters.declare(
             "quorate_leader_changes_total",
             "Times that the member followed another leader than before",
         );
-        drop(NodeRuntime::spawn(Self::count_leader_changes(raft.clone(), changes)));
+        let counting = Self::count_leader_changes(raft.clone(), server_changes, changes);
+        drop(NodeRuntime::spawn(counting));
         Arc::new(Self {
             commits: DurationHistogram::default(),
             proposals_failed: counters.declare(
@@ -62,8 +66,8 @@ impl Meters {
     }
 
     /// Counts changes of the leader. Returns when raft has stopped.
-    async fn count_leader_changes(raft: QuorateRaft, changes: Counter) {
-        let mut metrics = raft.server_metrics();
+    async fn count_leader_changes(raft: QuorateRaft, mut server_changes: ServerChanges, changes: Counter) {
+        let metrics = raft.server_metrics();
         let mut last = None;
         loop {
             let now = metrics.borrow_watched().current_leader;
@@ -71,7 +75,7 @@ impl Meters {
                 last = now;
                 changes.add(1);
             }
-            if metrics.changed().await.is_err() {
+            if server_changes.changed().await.is_err() {
                 return;
             }
         }

@@ -164,7 +164,7 @@ impl Membership {
         Ok(MemberList {
             members: status.members,
             last_log: status.last_log,
-            is_changing: self.consensus.membership().is_joint(),
+            is_changing: self.consensus.membership().is_changing(),
             snapshot_percentages: self.consensus.monitoring().snapshot_percentages(),
         })
     }

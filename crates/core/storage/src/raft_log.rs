@@ -99,7 +99,7 @@ impl<C: RaftTypeConfig, K: EntryCodec<C>> RaftLogReader<C> for RaftLog<C, K> {
         self.decode_entries(entries)
     }
 
-    /// Reads page by page: a member that catches up must not hold its whole log in memory.
+    /// Reads page by page: the backup of a stopped member must not hold its whole log in memory.
     async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = Result<C::Entry, io::Error>> + OptionalSend
     where
         RB: RangeBounds<u64> + Clone + fmt::Debug + OptionalSend,

@@ -66,18 +66,26 @@ impl Campaigns {
             self.disks_idle_from = now + timing.election_max;
         }
         let has_waited = now >= self.disks_idle_from.max(self.vote.1) + backoff;
-        consensus.raft.runtime_config().elect(has_waited && !abstains);
+        let may_campaign = has_waited && !abstains;
+        // Each call wakes raft.
+        if consensus.raft.runtime_config().is_elect_enabled() != may_campaign {
+            consensus.raft.runtime_config().elect(may_campaign);
+        }
     }
 }
 
 /// Whether this member may miss a working leader by chance, would slow an election down, or would hand over afterwards.
+/// A leader whose hand-over has failed has the longest log, and would often win.
 fn is_sick(consensus: &Consensus, topology: &Topology) -> bool {
     let own = consensus.identity.member_id;
     let leader = consensus.leader();
     let fitness = topology.fitness(own);
     // The last report of a failed leader is still good, and the members notice the failure at different times.
     let mut rivals = topology.rivals(own).filter(|(id, _)| Some(*id) != leader);
+    let is_own_term = |term| consensus.newest_vote() == Some(Vote::new_committed(term, own.get()));
+    let hand_over = consensus.health.hand_over();
     consensus.health.lossy.get()
+        || hand_over.is_some_and(|(last, _)| last.count > 0 && is_own_term(last.term))
         || fitness.is_outpaced()
         || rivals.any(|(_, rival)| advantage(rival, fitness).is_some_and(|reason| reason != Reason::FewerVoters))
 }

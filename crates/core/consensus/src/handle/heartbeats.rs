@@ -11,11 +11,11 @@ use openraft::{Instant as _, ServerState, async_runtime::WatchReceiver as _};
 use tokio::time::Instant;
 
 use super::{Metrics, QuorateRaft};
-use crate::{health::Health, runtime::sleep_to_tick, timing::Timing};
+use crate::{health::Health, runtime::sleep_to_tick, server_changes::ServerChanges, timing::Timing};
 
 /// Triggers heartbeats while this member leads. Returns when raft has stopped.
-pub(super) async fn run(raft: QuorateRaft, health: Arc<Health>, timing: Timing) {
-    let mut metrics = raft.server_metrics();
+pub(super) async fn run(raft: QuorateRaft, mut server_changes: ServerChanges, health: Arc<Health>, timing: Timing) {
+    let metrics = raft.server_metrics();
     loop {
         let vote = metrics.borrow_watched().vote;
         let mut since = Instant::now();
@@ -46,7 +46,7 @@ pub(super) async fn run(raft: QuorateRaft, health: Arc<Health>, timing: Timing) 
         }
         health.heartbeats_paused.set(false);
         let leads_again = metrics.borrow_watched().state == ServerState::Leader;
-        if !leads_again && metrics.changed().await.is_err() {
+        if !leads_again && server_changes.changed().await.is_err() {
             return;
         }
     }

@@ -10,10 +10,7 @@ impl Consensus {
     /// Returns the leadership of this member if it leads and has applied an entry of its term. Its view then contains
     /// all writes that earlier leaders acknowledged.
     pub fn own_leadership(&self) -> Option<Leadership> {
-        // The server metrics still show a leader after raft has failed.
-        let runs = self.metrics().borrow_watched().running_state.is_ok();
-        let leadership = self.own_leadership_in(&self.raft.server_metrics().borrow_watched());
-        leadership.filter(|_| runs)
+        self.own_leadership_in(&self.raft.server_metrics().borrow_watched())
     }
 
     fn own_leadership_in(&self, metrics: &ServerMetrics) -> Option<Leadership> {
@@ -24,20 +21,20 @@ impl Consensus {
 
     /// Waits until this member leads, and returns its leadership.
     pub async fn wait_elected(&self) -> Leadership {
-        let mut metrics = self.raft.server_metrics();
+        let mut server_changes = self.server_changes.clone();
         let mut progress = self.metrics();
         loop {
             if let Some(leadership) = self.own_leadership() {
                 return leadership;
             }
-            let leads = metrics.borrow_watched().state == ServerState::Leader;
+            let leads = self.raft.server_metrics().borrow_watched().state == ServerState::Leader;
             // A leadership begins with its first applied entry.
-            let changed = if leads {
-                progress.changed().await
+            let runs = if leads {
+                progress.changed().await.is_ok()
             } else {
-                metrics.changed().await
+                server_changes.changed().await.is_ok()
             };
-            if changed.is_err() {
+            if !runs {
                 std::future::pending::<()>().await;
             }
         }

@@ -200,6 +200,16 @@ impl<'a> MemberChanges<'a> {
         metrics.membership_config.membership().get_joint_config().len() > 1
     }
 
+    /// Whether a change is not finished: the membership is joint, or not committed.
+    pub fn is_changing(self) -> bool {
+        let is_committed = {
+            let metrics = self.consensus.metrics();
+            let metrics = metrics.borrow_watched();
+            *metrics.membership_config.log_id() <= metrics.local_committed
+        };
+        self.is_joint() || !is_committed
+    }
+
     /// Whether the last membership lacks this member, or its unfinished change removes it. A removed member may not learn
     /// of the commit.
     pub fn is_leaving(self) -> bool {
@@ -407,7 +417,7 @@ fn change_error(error: ClientWriteError<TypeConfig>) -> MembershipError {
     }
 }
 
-/// A change of several voters takes two entries. openraft does not report which of them failed because this member no
+/// A change of the voters may take two entries. openraft does not report which of them failed because this member no
 /// longer leads. If the membership has changed since, the first entry may have been committed: the change is not
 /// undone, and the next leader finishes it.
 fn check_partial_change(error: MembershipError, is_unchanged: bool) -> MembershipError {

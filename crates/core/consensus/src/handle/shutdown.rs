@@ -26,9 +26,8 @@ impl Consensus {
 
     /// Waits until raft has failed, and returns the reason. The process must then stop: its state no longer changes.
     pub async fn wait_stopped(&self) -> String {
-        // Raft drops the sender of the metrics when it ends. These metrics change rarely until then.
-        let mut metrics = self.raft().server_metrics();
-        while metrics.changed().await.is_ok() {}
+        let mut changes = self.server_changes.clone();
+        while changes.changed().await.is_ok() {}
         match &self.metrics().borrow_watched().running_state {
             Err(fatal) => fatal.to_string(),
             Ok(()) => "raft has ended".to_owned(),

@@ -21,10 +21,7 @@ use openraft::{
 };
 use quorate_model::MemberLabel;
 use quorate_proto::peer as pb;
-use tokio::{
-    sync::oneshot,
-    time::{Instant, timeout},
-};
+use tokio::time::{Instant, timeout};
 use tonic::{Status, Streaming};
 
 use super::{
@@ -218,8 +215,7 @@ impl PeerClient {
 
     /// Sends requests as they arrive, and returns the responses in the same order.
     ///
-    /// Connects with the first request. Raft backs off from a dead peer by holding back its requests; an earlier
-    /// connection attempt would bypass that.
+    /// Connects with the first request.
     async fn replicate<S>(
         &mut self,
         mut input: S,
@@ -251,8 +247,7 @@ impl PeerClient {
         let in_flight = SentRequests::default();
         let sent = in_flight.clone();
         let requests = Arc::clone(&self.next_round).merge_commits(requests);
-        let (open, closed) = oneshot::channel();
-        let requests = requests.take_until(closed).enumerate().map(move |(position, request)| {
+        let requests = requests.enumerate().map(move |(position, request)| {
             // Raft learns from the first response whether the logs match.
             let is_commit_notice = position > 0 && request.entries.is_empty();
             sent.push(is_commit_notice);
@@ -271,7 +266,6 @@ impl PeerClient {
             leadership,
             responses: response.into_inner(),
             in_flight,
-            _open: open,
         })
     }
 
@@ -388,7 +382,8 @@ impl PeerClient {
     }
 }
 
-/// Timeout of a call: less than raft allows, so that the call ends before raft makes the next one.
+/// Timeout of a call: less than raft allows, because raft would cancel the transfer of a snapshot without logging
+/// the reason.
 fn time_limit(option: &RPCOption) -> Duration {
     option.hard_ttl() * 9 / 10
 }
@@ -541,8 +536,6 @@ struct AppendResponses<'a> {
     leadership: LeaderId,
     responses: Streaming<pb::AppendResponse>,
     in_flight: SentRequests,
-    /// Ends the requests when it is dropped. The connection could otherwise go on to read entries that raft has purged.
-    _open: oneshot::Sender<()>,
 }
 
 // === impl AppendResponses ===

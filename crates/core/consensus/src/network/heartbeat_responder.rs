@@ -1,8 +1,8 @@
 //! Responds to heartbeats without waiting for the disk.
 //!
-//! Raft responds to a heartbeat after all earlier entries are durable. But the leader concludes only that this member
-//! has not voted for a later leader. Every vote is in the log before any member learns of it, so the vote in the log
-//! proves that, even while it is being synced. The response names no entry, so it acknowledges none.
+//! Raft responds to no heartbeat while it syncs a vote, or while the queue of the log is full. But the leader concludes
+//! only that this member has not voted for a later leader. Every vote is in the log before any member learns of it, so
+//! the vote in the log proves that, even while it is being synced. The response names no entry, so it acknowledges none.
 
 use std::pin::pin;
 
@@ -26,8 +26,7 @@ pub(super) fn respond(
     stream::unfold(start, |(consensus, mut heartbeats, mut next_for_raft)| async move {
         let heartbeat = heartbeats.next().await?;
         let response = if confirms(&consensus, &heartbeat) {
-            // Raft needs heartbeats for its timers, and keeps each of them until the disk has synced. Reads cause
-            // thousands in a second.
+            // Raft needs heartbeats only for its timers, and reads cause thousands in a second.
             if Instant::now() >= next_for_raft {
                 next_for_raft = Instant::now() + consensus.timing().heartbeat / 4;
                 consensus.deliver(heartbeat);

@@ -1,7 +1,15 @@
 //! Failover from leaders that have ended or are silent, and no failover from leaders that one member wrongly presumes
 //! dead. Raft's own timeouts are longer than the tests, or the time is simulated.
 
-use std::time::Duration;
+use std::{
+    future::poll_fn,
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
 
 use quorate_consensus::{Role, Timing};
 use tokio::time::{Instant, advance};
@@ -19,6 +27,27 @@ async fn leader_is_replaced_at_once_after_its_process_has_ended() {
     assert_ne!(new, old);
     // The same nonce gets the same member id: the acknowledged write was not lost.
     assert_eq!(cluster.write(new, 1).await.outcome, written.outcome);
+}
+
+#[tokio::test(start_paused = true)]
+async fn writes_do_not_wake_a_task_that_waits_for_another_leader() {
+    let cluster = Cluster::without_elections(3).await;
+    cluster.converge().await;
+    let (follower, polls) = (cluster.node(2).clone(), Arc::new(AtomicUsize::new(0)));
+    let counted = Arc::clone(&polls);
+    tokio::spawn(async move {
+        let mut replaced = pin!(follower.wait_replaced(1.try_into().unwrap()));
+        poll_fn(|context| {
+            counted.fetch_add(1, Ordering::Relaxed);
+            replaced.as_mut().poll(context)
+        })
+        .await;
+    });
+    for nonce in 1..=20 {
+        cluster.write(1, nonce).await;
+        advance(Duration::from_millis(10)).await;
+    }
+    assert!(polls.load(Ordering::Relaxed) <= 2, "{polls:?} polls");
 }
 
 #[tokio::test]

@@ -18,8 +18,8 @@ use crate::{TaskPolicy, Tasks, consensus_api::ConsensusApi, read::Reader};
 /// The interval between checks of the conditions.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The time without a confirmed leader after which a member queries the others: longer than an election takes.
-const SILENCE_MAX: Duration = Duration::from_secs(3);
+/// The time without a confirmed leader after which a member queries the others: longer than a usual failover.
+const SILENCE_MAX: Duration = Duration::from_secs(1);
 
 /// The delay between queries of all other members. It stays short: the queries of a learner also keep nodes that have
 /// lost their data from creating a new cluster.
