@@ -20,13 +20,13 @@ const WARM_UP_REPETITIONS: u32 = 20;
 /// Simulated time in which members finish their work after a response.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
 
-/// Allocations for each operation on 2026-12-19. The test prints the current numbers: copy them here after an
+/// Allocations for each operation. The test prints the current numbers: copy them here after an
 /// improvement or a justified increase.
 const EXPECTED: [(MeasuredOperation, u64); 6] = [
-    (MeasuredOperation::Register, 424),
-    (MeasuredOperation::RegisterBatch, 1_709),
-    (MeasuredOperation::Resolve, 224),
-    (MeasuredOperation::ResolveLinearizable, 313),
+    (MeasuredOperation::Register, 339),
+    (MeasuredOperation::RegisterBatch, 1_596),
+    (MeasuredOperation::Resolve, 211),
+    (MeasuredOperation::ResolveLinearizable, 309),
     (MeasuredOperation::Renew, 373),
     (MeasuredOperation::NotifyWatcher, 718),
 ];
