@@ -15,14 +15,14 @@ pub(crate) type ServerChanges = watch::Receiver<()>;
 pub(crate) fn start(raft: &QuorateRaft) -> ServerChanges {
     let mut metrics = raft.server_metrics();
     let mut known = metrics.borrow_watched().clone();
-    let (changed, changes) = watch::channel(());
+    let (notifier, changes) = watch::channel(());
     drop(NodeRuntime::spawn(async move {
         while metrics.changed().await.is_ok() {
             let now = metrics.borrow_watched();
             known.last_leader_contact = now.last_leader_contact;
             if *now != known {
                 known = now.clone();
-                changed.send_replace(());
+                notifier.send_replace(());
             }
         }
     }));
