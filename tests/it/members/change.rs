@@ -302,15 +302,42 @@ async fn membership_does_not_change_without_a_quorum() {
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn change_that_its_leader_could_not_finish_is_finished_by_the_next() {
-    for attempt in 1..=5 {
-        if leader_dies_in_the_middle_of_a_change().await {
-            report_figure(format_args!(
-                "the next leader had to finish a change in attempt {attempt}"
-            ));
-            return;
-        }
-    }
-    panic!("no leader died in the middle of a change");
+    let mut cluster = Cluster::start(3).await;
+    let through = cluster.member(1).addresses().peer;
+    cluster.add(&[format!("--join={through}"), "--learner".to_owned()]);
+    let learner = cluster.member(4);
+    learner
+        .wait_until("follows", READY_WITHIN, |response| response.value.ready)
+        .await;
+    write(&cluster, "before").await;
+
+    // The old voters store the first entry of a replacement, which cannot commit while two of the new ones are paused.
+    let leader = cluster.leader().await;
+    let mut followers = cluster.members()[..3].iter().filter(|it| it.id() != leader.id());
+    let (old, staying) = (followers.next().unwrap(), followers.next().unwrap());
+    staying.pause_and_wait().await;
+    learner.pause_and_wait().await;
+    let (client, old_id, new_id) = (leader.client().clone(), old.id(), learner.id());
+    let mut replacing = JoinSet::new();
+    replacing.spawn(async move { client.replace_member(old_id, new_id).await });
+    old.wait_until("has the first entry", READY_WITHIN, |response| {
+        response.value.members.iter().all(|member| member.voter)
+    })
+    .await;
+    leader.kill();
+    replacing.abort_all();
+    staying.resume();
+    learner.resume();
+
+    let mut voters = vec![1, 2, 3, 4];
+    voters.retain(|id| *id != old_id.get());
+    wait_for_voters(&cluster, &voters).await;
+    old.kill();
+    write(&cluster, "after").await;
+    leader.start();
+    leader.wait_ready().await;
+    cluster.forget(old_id.get());
+    cluster.converge(SETTLED_WITHIN).await;
 }
 
 async fn write(cluster: &Cluster, name: &str) {
@@ -319,58 +346,4 @@ async fn write(cluster: &Cluster, name: &str) {
         client.register(&service("s"), &id(name), registration(parts(80))).await
     })
     .await;
-}
-
-/// Kills a leader in the middle of a change. Returns whether another member had to finish the change.
-async fn leader_dies_in_the_middle_of_a_change() -> bool {
-    let mut cluster = Cluster::start(3).await;
-    let through = cluster.member(1).addresses().peer;
-    cluster.add(&[format!("--join={through}"), "--learner".to_owned()]);
-    cluster
-        .member(4)
-        .wait_until("follows", READY_WITHIN, |response| response.value.ready)
-        .await;
-    write(&cluster, "before").await;
-
-    // The leader has half of the change in its log when it is killed. The others are paused, and find it in their
-    // sockets when they resume.
-    let leader = cluster.leader().await;
-    let others: Vec<_> = cluster
-        .members()
-        .iter()
-        .filter(|it| it.number() != leader.number())
-        .collect();
-    let last_log = async || leader.status().await.map(|response| response.value.last_log_index);
-    let before = last_log().await.expect("the leader responds");
-    for member in &others {
-        member.pause_and_wait().await;
-    }
-    let client = leader.client().clone();
-    let (old, learner) = (others[0].id(), cluster.member(4).id());
-    let mut replacing = JoinSet::new();
-    replacing.spawn(async move { client.replace_member(old, learner).await });
-    eventually(READY_WITHIN, "the change is in the leader's log", async || {
-        let now = last_log().await.map_err(|error| error.to_string())?;
-        ensure(now > before, now.to_string())
-    })
-    .await;
-    leader.kill();
-    for member in &others {
-        member.resume();
-    }
-    let _unknown = replacing.join_next().await;
-
-    write(&cluster, "after").await;
-    let survivors = list(&cluster).await.members;
-    let has_begun = survivors.iter().any(|member| member.id == learner && member.voter);
-    let mut voters = vec![1, 2, 3, 4];
-    voters.retain(|id| *id != if has_begun { old.get() } else { learner.get() });
-    wait_for_voters(&cluster, &voters).await;
-    leader.start();
-    leader.wait_ready().await;
-    let finished = others.iter().any(|member| member.log().contains("change=Finish"));
-    others[0].kill();
-    cluster.forget(old.get());
-    cluster.converge(SETTLED_WITHIN).await;
-    finished
 }
