@@ -314,10 +314,13 @@ async fn change_that_its_leader_could_not_finish_is_finished_by_the_next() {
     // The old voters store the first entry of a replacement, which cannot commit while two of the new ones are paused.
     let leader = cluster.leader().await;
     let mut followers = cluster.members()[..3].iter().filter(|it| it.id() != leader.id());
-    let (old, staying) = (followers.next().unwrap(), followers.next().unwrap());
+    let old = followers.next().unwrap();
+    let staying = followers.next().unwrap();
     staying.pause_and_wait().await;
     learner.pause_and_wait().await;
-    let (client, old_id, new_id) = (leader.client().clone(), old.id(), learner.id());
+    let client = leader.client().clone();
+    let old_id = old.id();
+    let new_id = learner.id();
     let mut replacing = JoinSet::new();
     replacing.spawn(async move { client.replace_member(old_id, new_id).await });
     old.wait_until("has the first entry", READY_WITHIN, |response| {

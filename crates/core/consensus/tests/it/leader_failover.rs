@@ -33,7 +33,8 @@ async fn leader_is_replaced_at_once_after_its_process_has_ended() {
 async fn writes_do_not_wake_a_task_that_waits_for_another_leader() {
     let cluster = Cluster::without_elections(3).await;
     cluster.converge().await;
-    let (follower, polls) = (cluster.node(2).clone(), Arc::new(AtomicUsize::new(0)));
+    let follower = cluster.node(2).clone();
+    let polls = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&polls);
     tokio::spawn(async move {
         let mut replaced = pin!(follower.wait_replaced(1.try_into().unwrap()));
