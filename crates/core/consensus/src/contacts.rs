@@ -57,8 +57,11 @@ impl Contacts {
 
     /// Whether the member `id` has responded recently.
     pub(crate) fn responds(&self, id: MemberId) -> bool {
-        let last = self.lock().get(&id.get()).copied();
-        last.is_some_and(|at| at.elapsed() < SILENT_AFTER)
+        self.has_responded_within(id.get(), SILENT_AFTER)
+    }
+
+    pub(crate) fn has_responded_within(&self, id: u64, time: Duration) -> bool {
+        self.lock().get(&id).is_some_and(|at| at.elapsed() < time)
     }
 
     /// The members among `members` that are silent.

@@ -33,6 +33,7 @@ pub(crate) use self::{
 };
 use crate::{
     causes::Causes,
+    confirmations::Confirmations,
     runtime::next_tick,
     snapshot::{catch_ups::CatchUps, transfers::SnapshotTransfers},
     timing::Timing,
@@ -65,6 +66,9 @@ pub(crate) struct Health {
     pub(crate) heartbeats_paused: Flag,
     /// The leader rejects commands that make the state grow.
     pub(crate) read_only: Flag,
+    /// No test of this member has failed, and no member reports a fault.
+    pub(crate) quiet: Flag,
+    pub(crate) confirmations: Confirmations,
     pub(crate) causes: Causes,
     pub(crate) snapshot_transfers: SnapshotTransfers,
     pub(crate) catch_ups: CatchUps,
@@ -124,6 +128,8 @@ impl Health {
             abstains: Flag::default(),
             heartbeats_paused: Flag::default(),
             read_only: Flag::default(),
+            quiet: Flag::default(),
+            confirmations: Confirmations::default(),
             causes: Causes::default(),
             snapshot_transfers: SnapshotTransfers::default(),
             catch_ups: CatchUps::default(),
@@ -167,6 +173,11 @@ impl Health {
     /// Reads or changes the history of the link to a member.
     pub(crate) fn with_link<T>(&self, peer: MemberId, action: impl FnOnce(&mut LinkHistory) -> T) -> Option<T> {
         self.lock().peers.get_mut(&peer).map(|peer| action(&mut peer.link))
+    }
+
+    /// Whether the last test of each kind has passed on all links.
+    pub(crate) fn have_tests_passed(&self) -> bool {
+        self.lock().peers.values().all(|peer| peer.link.have_tests_passed())
     }
 
     /// Records a request on a connection that `peer` has opened.

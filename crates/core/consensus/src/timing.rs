@@ -23,7 +23,7 @@ const INSTALL_SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(300);
 /// A heartbeat may take up to this many heartbeat intervals.
 const HEARTBEATS_PER_TIMEOUT_MAX: u32 = 5;
 
-/// Longest interval between pings of the leader: a follower misses eight pings before it releases the leader.
+/// Longest interval between pings of the leader: a follower misses several pings before it releases the leader.
 const PING_INTERVAL_MAX: Duration = Duration::from_millis(50);
 
 /// Shortest interval between the tests of a link. Short election timeouts do not shorten the retransmissions of TCP.
@@ -92,7 +92,7 @@ impl Timing {
 
     /// A follower releases a leader that has sent pings after this time without a message.
     pub(crate) fn silence_max(self) -> Duration {
-        self.election_min * 4 / 5
+        self.election_min * 9 / 10
     }
 
     /// How long a leader without a quorum sends no heartbeats, so that a follower that it still reaches can vote for

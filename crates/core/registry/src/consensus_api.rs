@@ -3,7 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use quorate_consensus::{Applied, Consensus, ProposeError, ProposedCommand, ReadIndexError, SilentMember, Stopping};
+use quorate_consensus::{
+    Applied, Confirmation, Consensus, ProposeError, ProposedCommand, ReadIndexError, SilentMember, Stopping,
+};
 use quorate_model::{LogIndex, LogTime, MemberId};
 use quorate_state::State;
 
@@ -48,13 +50,7 @@ pub(crate) trait ConsensusApi: Clone + Send + Sync + 'static {
         time_left: Duration,
     ) -> impl Future<Output = Result<LogIndex, ReadIndexError>> + Send;
 
-    fn background_read_index(
-        &self,
-        leader: MemberId,
-        time_left: Duration,
-    ) -> impl Future<Output = Result<LogIndex, ReadIndexError>> + Send {
-        self.read_index(leader, time_left)
-    }
+    fn next_confirmation(&self) -> impl Future<Output = Option<Confirmation>> + Send;
 
     fn wait_applied(&self, index: LogIndex) -> impl Future<Output = Result<(), Stopping>> + Send;
 
@@ -121,8 +117,8 @@ impl ConsensusApi for Consensus {
         self.read_index(leader, time_left).await
     }
 
-    async fn background_read_index(&self, leader: MemberId, time_left: Duration) -> Result<LogIndex, ReadIndexError> {
-        self.background_read_index(leader, time_left).await
+    async fn next_confirmation(&self) -> Option<Confirmation> {
+        self.next_confirmation().await
     }
 
     async fn wait_applied(&self, index: LogIndex) -> Result<(), Stopping> {

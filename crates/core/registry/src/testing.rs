@@ -12,7 +12,7 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_consensus::{Applied, ProposeError, ProposedCommand, ReadIndexError, SilentMember, Stopping};
+use quorate_consensus::{Applied, Confirmation, ProposeError, ProposedCommand, ReadIndexError, SilentMember, Stopping};
 use quorate_model::{Clock, ClusterId, Epoch, FeatureLevel, Leadership, LogIndex, LogTime, MemberId, Revision};
 use quorate_state::{Command, EntryPosition, Outcome, State};
 use tokio::{
@@ -50,6 +50,7 @@ pub(crate) struct ReadIndexRequest {
 struct Shared {
     leader: watch::Sender<Option<MemberId>>,
     applied: watch::Sender<LogIndex>,
+    confirmation: watch::Sender<Option<Confirmation>>,
     proposed: Mutex<Vec<(MemberId, Bytes)>>,
     /// The sizes of the proposed batches.
     batches: Mutex<Vec<usize>>,
@@ -129,6 +130,7 @@ impl ScriptedConsensus {
         let shared = Shared {
             leader: watch::Sender::new(leader.map(member)),
             applied: watch::Sender::default(),
+            confirmation: watch::Sender::default(),
             proposed: Mutex::default(),
             batches: Mutex::default(),
             held_batches: Mutex::default(),
@@ -168,6 +170,13 @@ impl ScriptedConsensus {
 
     pub(crate) fn slow_down_disk(&self) {
         *self.shared.is_outpaced.lock() = true;
+    }
+
+    /// Delivers a heartbeat with a read index of this age.
+    pub(crate) fn confirm(&self, index: u64, age: Duration) {
+        let index = LogIndex::new(index);
+        let at = Instant::now() - age;
+        self.shared.confirmation.send_replace(Some(Confirmation { index, at }));
     }
 
     pub(crate) fn set_applied(&self, index: u64) {
@@ -309,6 +318,11 @@ impl ConsensusApi for ScriptedConsensus {
             .send(ReadIndexRequest { leader, result })
             .unwrap();
         receiver.await.unwrap()
+    }
+
+    async fn next_confirmation(&self) -> Option<Confirmation> {
+        self.shared.confirmation.subscribe().changed().await.unwrap();
+        *self.shared.confirmation.borrow()
     }
 
     async fn wait_applied(&self, index: LogIndex) -> Result<(), Stopping> {

@@ -143,6 +143,19 @@ pub struct AppendRequest {
     /// Whether the request only announces `leader_commit`. The receiver then responds only if it fails.
     #[prost(bool, tag = "6")]
     pub is_commit_notice: bool,
+    /// Only in heartbeats, and not in the first of a stream.
+    #[prost(message, optional, tag = "7")]
+    pub confirmation: ::core::option::Option<Confirmation>,
+}
+/// A read index that a quorum has confirmed.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Confirmation {
+    /// All writes that were acknowledged before the confirmation are in the log up to this index.
+    #[prost(uint64, tag = "1")]
+    pub log_index: u64,
+    /// Milliseconds from the confirmation until the leader received the previous response on this stream, or 0.
+    #[prost(uint32, tag = "2")]
+    pub age_ms: u32,
 }
 /// See `Raft.Append`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -483,9 +496,6 @@ pub struct ReadIndexRequest {
     /// does not count towards the quorum.
     #[prost(uint64, tag = "3")]
     pub last_log_index: u64,
-    /// No client waits for the response, so the leader may confirm the index with its next regular heartbeat.
-    #[prost(bool, tag = "5")]
-    pub background: bool,
 }
 /// See `Forward.ReadIndex`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -1,17 +1,22 @@
 //! Heartbeats at their configured interval, with pauses while the leader has no quorum.
 //!
 //! This task triggers the heartbeats, and not the timer of openraft, so that they share the ticks of the other timers.
+//! Each round yields a [`Confirmation`].
 //!
 //! A leader that reaches only a minority would keep those members from electing another leader, so it pauses its
 //! heartbeats. openraft can do that too, but counts the sync of a new leader's vote as time without a quorum.
 
 use std::{sync::Arc, time::Duration};
 
-use openraft::{Instant as _, ServerState, async_runtime::WatchReceiver as _};
-use tokio::time::Instant;
+use futures::future::join;
+use openraft::{Instant as _, LinearizerOption, ServerState, async_runtime::WatchReceiver as _};
+use quorate_model::LogIndex;
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::{Metrics, QuorateRaft};
-use crate::{health::Health, runtime::sleep_to_tick, server_changes::ServerChanges, timing::Timing};
+use crate::{
+    confirmations::Confirmation, health::Health, runtime::next_tick, server_changes::ServerChanges, timing::Timing,
+};
 
 /// Triggers heartbeats while this member leads. Returns when raft has stopped.
 pub(super) async fn run(raft: QuorateRaft, mut server_changes: ServerChanges, health: Arc<Health>, timing: Timing) {
@@ -39,10 +44,19 @@ pub(super) async fn run(raft: QuorateRaft, mut server_changes: ServerChanges, he
                 since = Instant::now();
             }
             health.heartbeats_paused.set(is_paused);
-            if raft.trigger().heartbeat().await.is_err() {
-                return;
+            let at = Instant::now();
+            let next_at = next_tick(timing.heartbeat);
+            // With an age of zero, only responses to messages that are sent from now on count.
+            let confirming = raft.get_read_linearizer(LinearizerOption::new(Some(Duration::ZERO), false));
+            match join(timeout_at(next_at, confirming), raft.trigger().heartbeat()).await {
+                (_, Err(_stopped)) => return,
+                (Ok(Ok(confirmed)), Ok(())) => {
+                    let index = LogIndex::new(confirmed.read_log_id().index());
+                    health.confirmations.note(Confirmation { index, at });
+                }
+                (Ok(Err(_)) | Err(_), Ok(())) => {}
             }
-            sleep_to_tick(timing.heartbeat).await;
+            sleep_until(next_at).await;
         }
         health.heartbeats_paused.set(false);
         let leads_again = metrics.borrow_watched().state == ServerState::Leader;

@@ -207,9 +207,10 @@ impl Monitoring<'_> {
         let mut commit = Stopwatch::default();
         let mut campaigns = Campaigns::new();
         let own = self.consensus.identity.member_id;
+        let health = &self.consensus.health;
         loop {
             let leader = self.active_leader();
-            let due_at = self.consensus.health.tick(Report {
+            let due_at = health.tick(Report {
                 leader,
                 commit_wait: commit.tick(self.first_uncommitted()),
                 ..disk.tick(&self.consensus.log, leader.is_some())
@@ -217,15 +218,10 @@ impl Monitoring<'_> {
             self.observe_replication();
             self.consensus.wall_clock().update();
             let topology = self.topology();
-            self.consensus
-                .health
-                .isolated
-                .set(topology.is_isolated(own, self.consensus.leader()));
-            self.consensus
-                .health
-                .lossy
-                .set(topology.fitness(own).quorum_link == LinkState::Lossy);
-            self.consensus.health.read_only.set(topology.is_read_only());
+            health.isolated.set(topology.is_isolated(own, self.consensus.leader()));
+            health.lossy.set(topology.fitness(own).quorum_link == LinkState::Lossy);
+            health.read_only.set(topology.is_read_only());
+            health.quiet.set(topology.is_quiet() && health.have_tests_passed());
             campaigns.tick(self.consensus, &topology);
             self.step_down_if_replaced(&topology);
             sleep_until(due_at).await;

@@ -1,14 +1,17 @@
 //! Pings of the leader, by which its followers tell a silent leader from a slow one.
 //!
 //! A heartbeat waits for the response to the previous heartbeat, and raft sends none while it syncs a vote. Pings are
-//! sent outside raft and have no response, so that they keep their interval with any disk and any round trip.
+//! sent outside raft and have no response, so that they fill these gaps with any disk and any round trip.
 
 use futures::future::join_all;
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::sleep;
 
 use crate::Monitoring;
-use crate::type_config::{MemberInfo, Vote};
+use crate::{
+    runtime::sleep_to_tick,
+    type_config::{MemberInfo, Vote},
+};
 
 // === impl Monitoring ===
 
@@ -36,10 +39,24 @@ impl Monitoring<'_> {
     /// Pings one voter. Never returns.
     async fn ping(self, id: u64, info: &MemberInfo, vote: Vote) {
         loop {
-            let interval = self.consensus.timing.ping_interval();
-            self.consensus.peer_channels.ping(id, info, vote, interval).await;
-            // The member is down, or its version has no pings.
+            let pause = || self.wait_until_ping_is_due(id);
+            self.consensus.peer_channels.ping(id, info, vote, pause).await;
+            // The member is down.
             sleep(self.consensus.timing.heartbeat).await;
         }
+    }
+
+    /// A voter needs no pings while it responds to heartbeats in time, and no fault is known.
+    async fn wait_until_ping_is_due(self, id: u64) {
+        let interval = self.consensus.timing.ping_interval();
+        let is_in_time = || self.consensus.contacts.has_responded_within(id, interval * 5 / 2);
+        while self.consensus.health.quiet.get() && is_in_time() {
+            // The ticks of heartbeats, so that the thread is not woken in between.
+            sleep_to_tick(2 * interval).await;
+            if !is_in_time() {
+                return;
+            }
+        }
+        sleep_to_tick(interval).await;
     }
 }

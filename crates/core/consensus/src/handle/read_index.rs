@@ -25,12 +25,10 @@ use tokio::time::timeout;
 
 use super::{Consensus, member_id};
 use crate::{
+    confirmations::Confirmation,
     error::ReadIndexError,
     type_config::{RaftPosition, TypeConfig},
 };
-
-/// The longest heartbeat interval for which a request in the background waits. The wait adds to the staleness.
-const HEARTBEAT_WAIT_MAX: Duration = Duration::from_millis(100);
 
 /// The member that requests a read index, and its raft position.
 #[derive(Debug, Clone, Copy)]
@@ -44,31 +42,12 @@ impl Consensus {
     /// call.
     #[boxed]
     pub async fn read_index(&self, leader: MemberId, time_left: Duration) -> Result<LogIndex, ReadIndexError> {
-        self.request_read_index(leader, false, time_left).await
-    }
-
-    /// Like [`Self::read_index`], but the leader waits for its next regular heartbeat instead of sending one.
-    #[boxed]
-    pub async fn background_read_index(
-        &self,
-        leader: MemberId,
-        time_left: Duration,
-    ) -> Result<LogIndex, ReadIndexError> {
-        self.request_read_index(leader, true, time_left).await
-    }
-
-    async fn request_read_index(
-        &self,
-        leader: MemberId,
-        background: bool,
-        time_left: Duration,
-    ) -> Result<LogIndex, ReadIndexError> {
         if leader == self.identity.member_id {
-            return self.read_index_locally(None, background, time_left).await;
+            return self.read_index_locally(None, time_left).await;
         }
         let result = tokio::select! {
             biased;
-            result = timeout(time_left, self.forward_read_index(leader, background)) => result,
+            result = timeout(time_left, self.forward_read_index(leader)) => result,
             () = self.wait_replaced(leader) => return Err(ReadIndexError::NotLeader(None)),
         };
         result.unwrap_or_else(|_| {
@@ -79,13 +58,18 @@ impl Consensus {
         })
     }
 
-    async fn forward_read_index(&self, leader: MemberId, background: bool) -> Result<LogIndex, ReadIndexError> {
+    /// Waits for the next read index that comes with a heartbeat. Leaders of version 0.4.0 send none.
+    pub async fn next_confirmation(&self) -> Option<Confirmation> {
+        self.health.confirmations.next().await
+    }
+
+    async fn forward_read_index(&self, leader: MemberId) -> Result<LogIndex, ReadIndexError> {
         let member = self.member(leader).ok_or(ReadIndexError::NotLeader(None))?;
         // Read from raft itself: the metrics may be older than its last vote.
         let position = self.read_raft_state(RaftPosition::of).await;
         let position = position.map_err(|fatal| unconfirmed(fatal.to_string()))?;
         self.peer_channels
-            .read_index(leader.get(), &member.info, position, background)
+            .read_index(leader.get(), &member.info, position)
             .await
     }
 
@@ -94,7 +78,6 @@ impl Consensus {
     pub(crate) async fn read_index_locally(
         &self,
         requester: Option<Follower>,
-        background: bool,
         time_left: Duration,
     ) -> Result<LogIndex, ReadIndexError> {
         let confirmed = async {
@@ -103,17 +86,16 @@ impl Consensus {
             {
                 return Ok(index);
             }
-            self.confirm_with_quorum(background).await
+            self.confirm_with_quorum().await
         };
         let confirmed = timeout(time_left, confirmed).await;
         confirmed.unwrap_or_else(|_| Err(unconfirmed("no quorum responded in time".to_owned())))
     }
 
     /// Confirms the leadership with heartbeats to the other members.
-    async fn confirm_with_quorum(&self, background: bool) -> Result<LogIndex, ReadIndexError> {
-        let sends_heartbeat = !background || self.timing.heartbeat > HEARTBEAT_WAIT_MAX;
+    async fn confirm_with_quorum(&self) -> Result<LogIndex, ReadIndexError> {
         // With an age of zero, only responses to messages that are sent from now on count.
-        let option = LinearizerOption::new(Some(Duration::ZERO), sends_heartbeat);
+        let option = LinearizerOption::new(Some(Duration::ZERO), true);
         match self.raft.get_read_linearizer(option).await {
             Ok(linearizer) => Ok(LogIndex::new(linearizer.read_log_id().index())),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {

@@ -6,6 +6,7 @@
 //! | 9 KiB each way | 2 s | *Loses large packets* after two failures during which short tests passed. |
 //! | a new connection | 3 s | *Only established connections work* after three such failures. An election cannot use the link. |
 //!
+//! While the cluster has no fault, only the links to the leader have these intervals, and the others three times as long.
 //! On a lossy link, and between starved processes, tests have to fail three times as long. A response is not late if
 //! the delays of the timers in both processes explain it, so that load is not taken for loss.
 
@@ -135,6 +136,11 @@ impl LinkHistory {
     /// Whether a short test has passed or failed.
     pub(crate) fn is_tested(&self) -> bool {
         self.working_since.is_some() || self.failing_since.is_some()
+    }
+
+    /// Whether the last test of each kind has passed.
+    pub(crate) fn have_tests_passed(&self) -> bool {
+        self.working_since.is_some() && self.long_messages.in_a_row == 0 && self.new_connections.in_a_row == 0
     }
 
     /// Whether each of the last round trips has taken at least `time`.

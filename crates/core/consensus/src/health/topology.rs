@@ -175,6 +175,13 @@ impl Topology {
         self.reports.values().filter_map(|report| report.leader).max()
     }
 
+    /// Whether all reports have the same leader, good links and a fast disk.
+    pub(crate) fn is_quiet(&self) -> bool {
+        let leader = self.leader();
+        let is_quiet = |it: &Report| it.leader == leader && it.links.is_empty() && it.sync() < FAST_SYNC;
+        leader.is_some() && self.reports.values().all(is_quiet)
+    }
+
     /// The active leader and its voters, as far as `member` reaches them, the best first. Empty if `member` leads.
     pub(crate) fn peers_with_quorum(&self, member: MemberId) -> Vec<MemberId> {
         let newest = self.leader();

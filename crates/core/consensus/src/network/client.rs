@@ -285,8 +285,8 @@ impl PeerClient {
             is_heartbeat: true,
             ..wire::append_to_wire(request)
         };
-        let result = timeout(limit, HeartbeatStream::send(stream, &mut self.warm_client, request)).await;
-        let Ok(result) = result else {
+        let sending = HeartbeatStream::send(stream, &mut self.warm_client, request, self.health.confirmations.last());
+        let Ok(result) = timeout(limit, sending).await else {
             self.note_timeout("heartbeat", limit);
             return Err(self.stalled().into());
         };

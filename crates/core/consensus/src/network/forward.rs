@@ -175,7 +175,6 @@ impl PeerChannels {
         leader: u64,
         info: &MemberInfo,
         position: RaftPosition,
-        background: bool,
     ) -> Result<LogIndex, ReadIndexError> {
         use pb::read_index_response::Result;
         let mut client = self.client(leader, info);
@@ -183,7 +182,6 @@ impl PeerChannels {
         let request = pb::ReadIndexRequest {
             vote: Some(wire::vote_to_wire(&position.vote)),
             last_log_index: position.last_log,
-            background,
         };
         let result = client.read_index(request).await;
         let unconfirmed = |problem: &str| ReadIndexError::Unconfirmed(format!("leader {leader}: {problem}"));

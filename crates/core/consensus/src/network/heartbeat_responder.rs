@@ -11,9 +11,10 @@ use openraft::{
     errors::Fatal,
     raft::{AppendEntriesRequest, AppendResult},
 };
+use quorate_proto::peer as pb;
 use tokio::time::Instant;
 
-use crate::{handle::Consensus, type_config::TypeConfig};
+use crate::{confirmations::Confirmation, handle::Consensus, type_config::TypeConfig};
 
 type Heartbeat = AppendEntriesRequest<TypeConfig>;
 
@@ -39,6 +40,19 @@ pub(super) fn respond(
         };
         Some((response, (consensus, heartbeats, next_for_raft)))
     })
+}
+
+/// Returns a function that records the confirmation in each request of one stream, when it arrives.
+pub(super) fn note_confirmations(consensus: Consensus) -> impl FnMut(&pb::AppendRequest) {
+    let mut last_arrival = None;
+    move |request| {
+        if let Some(previous_arrival) = last_arrival.replace(Instant::now())
+            && let Some(wire) = request.confirmation
+            && let Some(confirmation) = Confirmation::from_wire(wire, previous_arrival)
+        {
+            consensus.health().confirmations.note(confirmation);
+        }
+    }
 }
 
 /// Whether this member has no later vote, and still has what it acknowledged to the sender. Otherwise raft decides.

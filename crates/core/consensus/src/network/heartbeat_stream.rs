@@ -5,15 +5,17 @@
 
 use futures::{StreamExt as _, stream};
 use quorate_proto::peer as pb;
-use tokio::sync::mpsc;
+use tokio::{sync::mpsc, time::Instant};
 use tonic::{Status, Streaming};
 
 use super::client::RaftClient;
+use crate::confirmations::Confirmation;
 
 /// An open stream with at most one request in flight.
 pub(super) struct HeartbeatStream {
     requests: mpsc::Sender<pb::AppendRequest>,
     responses: Streaming<pb::AppendResponse>,
+    responded_at: Instant,
 }
 
 // === impl HeartbeatStream ===
@@ -28,28 +30,36 @@ impl HeartbeatStream {
         open: Option<Self>,
         client: &mut RaftClient,
         request: pb::AppendRequest,
+        confirmation: Option<Confirmation>,
     ) -> Result<(pb::AppendResponse, Self), Status> {
-        if let Some(mut open) = open
-            && open.requests.send(request.clone()).await.is_ok()
-            && let Ok(Some(response)) = open.responses.message().await
-        {
-            return Ok((response, open));
+        if let Some(mut open) = open {
+            let request = pb::AppendRequest {
+                confirmation: confirmation.and_then(|it| it.to_wire(open.responded_at)),
+                ..request.clone()
+            };
+            if open.requests.send(request).await.is_ok()
+                && let Ok(Some(response)) = open.responses.message().await
+            {
+                open.responded_at = Instant::now();
+                return Ok((response, open));
+            }
         }
-        let mut opened = Self::open(client, request).await?;
-        let response = opened.responses.message().await?;
-        let response = response.ok_or_else(|| Status::unavailable("the peer ended the stream without a response"))?;
-        Ok((response, opened))
+        Self::open(client, request).await
     }
 
-    /// Opens a stream and sends the first request.
-    async fn open(client: &mut RaftClient, first: pb::AppendRequest) -> Result<Self, Status> {
+    /// Opens a stream with its first request.
+    async fn open(client: &mut RaftClient, first: pb::AppendRequest) -> Result<(pb::AppendResponse, Self), Status> {
         // At most one request is in flight.
         let (requests, queued) = mpsc::channel(1);
         let queued = stream::unfold(queued, async |mut queued| Some((queued.recv().await?, queued)));
-        let responses = client.append(stream::iter([first]).chain(queued)).await?;
-        Ok(Self {
+        let mut responses = client.append(stream::iter([first]).chain(queued)).await?.into_inner();
+        let response = responses.message().await?;
+        let response = response.ok_or_else(|| Status::unavailable("the peer ended the stream without a response"))?;
+        let opened = Self {
             requests,
-            responses: responses.into_inner(),
-        })
+            responses,
+            responded_at: Instant::now(),
+        };
+        Ok((response, opened))
     }
 }

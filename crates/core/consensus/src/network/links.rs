@@ -7,7 +7,7 @@ use futures::future::{join, join_all};
 use openraft::async_runtime::WatchReceiver as _;
 use quorate_model::MemberId;
 use quorate_proto::peer as pb;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 use tonic::{Request, Response, Status};
 
 use super::{forward::ChannelPurpose, identify, identity};
@@ -15,7 +15,7 @@ use crate::Monitoring;
 use crate::{
     handle::Consensus,
     health::{DiskSpace, Gossip, HandOver, LinkHistory, LinkState, RareTest, Report, Shortage},
-    runtime::next_tick,
+    runtime::{next_tick, sleep_to_tick},
     status::{Member, MemberRole},
     type_config::{LeaderId, member_id},
 };
@@ -28,6 +28,9 @@ const SHORT_TESTS_PER_LONG_TEST: u32 = 8;
 
 /// A new connection costs a handshake. All members notice a common fault within the time that a hand-over waits.
 const SHORT_TESTS_PER_NEW_CONNECTION: u32 = 12;
+
+/// How much rarer the tests of a quiet link are. A report must still arrive well within the timeout of a test.
+const QUIET_FACTOR: u32 = 3;
 
 /// The short tests of a burst. They reveal loss on a link that has no history yet, as after a restart.
 const BURST_TESTS_MAX: u32 = 30;
@@ -137,6 +140,18 @@ impl Monitoring<'_> {
                 health.with_link(peer.id, |link| link.note_failure(sent_at, timing.link_timeout()));
             }
             sleep_until(next_at).await;
+            self.wait_while_quiet(peer, 1).await;
+        }
+    }
+
+    /// Extends a pause of `intervals` while no fault is known. The links to the leader always carry reports, and show the
+    /// faults that delay writes.
+    async fn wait_while_quiet(self, peer: &Member, intervals: u32) {
+        for _ in intervals..intervals * QUIET_FACTOR {
+            if !self.consensus.health().quiet.get() || self.consensus.leader() == Some(peer.id) {
+                return;
+            }
+            sleep_to_tick(self.consensus.timing().link_interval()).await;
         }
     }
 
@@ -171,7 +186,8 @@ impl Monitoring<'_> {
                 .health()
                 .with_link(peer.id, |link| link.note_test(test, sent_at, has_passed));
             if has_passed {
-                sleep(pause * timing.link_interval()).await;
+                sleep_until(next_tick(timing.link_interval()) + (pause - 1) * timing.link_interval()).await;
+                self.wait_while_quiet(peer, pause).await;
             } else {
                 sleep_until(sent_at + timing.link_timeout()).await;
             }

@@ -1,22 +1,20 @@
 //! The stream on which the leader pings a voter.
 
-use std::time::Duration;
-
 use futures::stream;
 use quorate_proto::peer as pb;
 use tokio::sync::mpsc;
 
 use super::{PeerChannels, wire};
-use crate::{
-    runtime::sleep_to_tick,
-    type_config::{MemberInfo, Vote},
-};
+use crate::type_config::{MemberInfo, Vote};
 
 // === impl PeerChannels ===
 
 impl PeerChannels {
-    /// Sends a ping with the vote of this leader every `interval`. Returns when the stream has failed.
-    pub(crate) async fn ping(&self, target: u64, info: &MemberInfo, vote: Vote, interval: Duration) {
+    /// Sends a ping with the vote of this leader at once, and after each `pause`. Returns when the stream has failed.
+    pub(crate) async fn ping<F>(&self, target: u64, info: &MemberInfo, vote: Vote, pause: impl Fn() -> F)
+    where
+        F: Future<Output = ()>,
+    {
         let ping = pb::PingRequest {
             vote: Some(wire::vote_to_wire(&vote)),
         };
@@ -26,7 +24,7 @@ impl PeerChannels {
         let sending = async {
             loop {
                 let _is_full = pings.try_send(ping);
-                sleep_to_tick(interval).await;
+                pause().await;
             }
         };
         let mut client = self.ping_client(target, info);

@@ -142,6 +142,7 @@ impl pb::raft_server::Raft for PeerService {
         let requests = stream::iter(first.map(Ok))
             .chain(requests)
             .inspect_ok(move |request: &pb::AppendRequest| received.push(request.is_commit_notice))
+            .inspect_ok(heartbeat_responder::note_confirmations(self.consensus.clone()))
             .map(|request| Ok(wire::append_from_wire(request?)?));
         let requests = requests.inspect_err(|status: &Status| tracing::debug!(%status, "a replication stream failed"));
         let requests = requests.take_while(|request| future::ready(request.is_ok()));
@@ -286,10 +287,7 @@ impl pb::forward_server::Forward for PeerService {
             id,
             position: RaftPosition { vote, last_log },
         });
-        let confirming = self
-            .consensus
-            .read_index_locally(requester, request.background, READ_INDEX_TIMEOUT);
-        let result = match confirming.await {
+        let result = match self.consensus.read_index_locally(requester, READ_INDEX_TIMEOUT).await {
             Ok(index) => Result::Confirmed(Confirmed { log_index: index.get() }),
             Err(ReadIndexError::NotLeader(leader)) => Result::NotLeader(not_leader(leader)),
             Err(ReadIndexError::Unconfirmed(problem)) => Result::Unconfirmed(problem),

@@ -250,6 +250,7 @@ pub(crate) fn append_to_wire(request: AppendEntriesRequest<TypeConfig>) -> pb::A
         leader_commit: optional_log_id(request.leader_commit.as_ref()),
         is_heartbeat: false,
         is_commit_notice: false,
+        confirmation: None,
     }
 }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use quorate_consensus::{ReadIndexError, Retention};
 use quorate_model::MemberId;
+use tokio::time::{Instant, timeout};
 
 use crate::cluster::{Cluster, allocate, eventually};
 
@@ -108,14 +109,29 @@ async fn old_responses_confirm_no_read_of_a_deposed_leader() {
 }
 
 #[tokio::test]
-async fn background_read_index_needs_a_quorum_after_the_request() {
-    let cluster = Cluster::without_elections(2).await;
+async fn heartbeats_confirm_writes_on_all_members_and_only_with_a_quorum() {
+    let cluster = Cluster::without_elections(5).await;
     let leader = cluster.leader().await;
     cluster.write(leader, 1).await;
-    let (node, id) = (cluster.node(leader), MemberId::try_from(leader).unwrap());
-    let index = node.background_read_index(id, READ_TIME).await.unwrap();
-    assert_eq!(index, node.view().applied());
-    cluster.network.refuse(leader, 3 - leader);
-    let read = node.background_read_index(id, UNCONFIRMED_READ_TIMEOUT).await;
-    assert!(matches!(read, Err(ReadIndexError::Unconfirmed(_))), "{read:?}");
+    let written_at = Instant::now();
+    let written = cluster.node(leader).view().applied();
+    let confirmed_after = async |id: u64, time: Instant| loop {
+        let confirmation = cluster.node(id).next_confirmation().await.unwrap();
+        if confirmation.at > time {
+            break confirmation.index;
+        }
+    };
+    for id in 1..=5 {
+        assert_eq!(timeout(READ_TIME, confirmed_after(id, written_at)).await, Ok(written));
+    }
+
+    let followers: Vec<u64> = (1..=5).filter(|id| *id != leader).collect();
+    for follower in &followers[1..] {
+        cluster.network.refuse(leader, *follower);
+    }
+    let cut_at = Instant::now();
+    for id in [leader, followers[0]] {
+        let confirmed = timeout(UNCONFIRMED_READ_TIMEOUT, confirmed_after(id, cut_at)).await;
+        assert!(confirmed.is_err(), "member {id} has a confirmation of two voters");
+    }
 }

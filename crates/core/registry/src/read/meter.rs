@@ -1,35 +1,26 @@
 //! Measures the freshness of this member continuously, so that stale reads can report it at once.
 //!
-//! A heartbeat for each measurement would make the messages of the leader grow with the square of the members. So
-//! measurements wait for its regular heartbeat, and start shortly before it.
+//! Heartbeats usually carry a read index. Without a recent one, the member requests its own.
 
 use std::{sync::Arc, time::Duration};
 
-use tokio::time::{Instant, sleep_until};
+use quorate_consensus::Confirmation;
+use tokio::time::timeout;
 
-use super::{ConfirmedIndex, Reader};
+use super::Reader;
 use crate::{
-    TaskPolicy, Tasks,
+    Error, TaskPolicy, Tasks,
     consensus_api::ConsensusApi,
     deadline::Deadline,
     isolation::catch_up,
     readiness::{LeaderRequests, Readiness},
 };
 
-/// The interval between measurements. It determines the staleness of a healthy member.
-const MEASUREMENT_INTERVAL: Duration = Duration::from_millis(100);
+/// How long to wait for the read index of a heartbeat, and how old it may be: two heartbeats by default.
+const CONFIRMATION_AGE_MAX: Duration = Duration::from_millis(200);
 
 /// The timeout of a measurement. The next one starts after it.
 const MEASUREMENT_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// The time from a confirmation by a regular heartbeat to the next request, which has to arrive before the next one.
-const PAUSE_AFTER_HEARTBEAT: Duration = Duration::from_millis(80);
-
-/// A confirmation is slow from this time on: the request has missed its heartbeat, or the leader is distant.
-const SLOW_FROM: Duration = Duration::from_millis(30);
-
-/// After this number of slow confirmations in a row, waiting for heartbeats would add too much staleness.
-const SLOW_MAX: u8 = 2;
 
 /// Starts the measurements on the runtime of raft, and the task that updates readiness on that of `tasks`.
 pub(super) fn start(reader: Reader<impl ConsensusApi>, readiness: &Readiness, urgent_tasks: &Tasks, tasks: &Tasks) {
@@ -40,9 +31,10 @@ pub(super) fn start(reader: Reader<impl ConsensusApi>, readiness: &Readiness, ur
 
 async fn run(reader: Reader<impl ConsensusApi>, readiness: Readiness) {
     let mut leader_requests = LeaderRequests::new(reader.clock.now());
-    let mut slow_count = SLOW_MAX;
+    let mut confirmation = None;
     loop {
-        let next_at = measure(&reader, &mut slow_count).await;
+        // After a failure, the reported staleness grows, and readiness ends.
+        let _failure = measure(&reader, confirmation).await;
         let now = reader.clock.now();
         if reader.consensus.is_reached_by_leader() {
             leader_requests.note(now);
@@ -55,38 +47,22 @@ async fn run(reader: Reader<impl ConsensusApi>, readiness: Readiness) {
         } else if readiness.is_ready() || !reader.consensus.may_be_isolated() {
             readiness.record_measurement(leader_requests.limit_freshness(reader.freshness.as_of()));
         }
-        sleep_until(next_at).await;
+        let next = timeout(CONFIRMATION_AGE_MAX, reader.consensus.next_confirmation()).await;
+        confirmation = next.unwrap_or_default();
     }
 }
 
-/// Measures once, and returns the start of the next measurement. A failure needs no handling: the reported staleness
-/// grows, and readiness ends.
-async fn measure(reader: &Reader<impl ConsensusApi>, slow_count: &mut u8) -> Instant {
-    let consensus = &reader.consensus;
-    let started_at = Instant::now();
-    let mut next_at = started_at + MEASUREMENT_INTERVAL;
-    let slow_before = std::mem::replace(slow_count, SLOW_MAX);
-    let Some(leader) = consensus.leader() else {
-        return next_at;
-    };
+async fn measure(reader: &Reader<impl ConsensusApi>, confirmation: Option<Confirmation>) -> Result<(), Error> {
     let deadline = Deadline::after(Arc::clone(&reader.clock), MEASUREMENT_TIMEOUT);
-    let as_of = reader.clock.now();
-    let confirmed = if slow_before < SLOW_MAX
-        && !consensus.is_isolated()
-        && let Ok(Ok(index)) = deadline
-            .wait_for(consensus.background_read_index(leader, MEASUREMENT_TIMEOUT))
-            .await
-    {
-        next_at = next_at.max(Instant::now() + PAUSE_AFTER_HEARTBEAT);
-        Ok(ConfirmedIndex { index, as_of })
-    } else {
-        reader.confirm_index(&deadline).await
+    let is_usable = |it: &Confirmation| it.at.elapsed() <= CONFIRMATION_AGE_MAX && !reader.consensus.is_isolated();
+    let Some(Confirmation { index, at }) = confirmation.filter(is_usable) else {
+        return reader.barrier(&deadline).await;
     };
-    let Ok(confirmed) = confirmed else { return next_at };
-    let is_slow = started_at.elapsed() >= SLOW_FROM;
-    *slow_count = if is_slow { slow_before.saturating_add(1) } else { 0 };
-    if let Ok(Ok(())) = deadline.wait_for(catch_up(consensus, confirmed.index)).await {
-        reader.freshness.note(confirmed.as_of);
+    // The clock is read first, so that a pause in between makes the result older.
+    let as_of = reader.clock.now().checked_sub(at.elapsed());
+    deadline.wait_for(catch_up(&reader.consensus, index)).await??;
+    if let Some(as_of) = as_of {
+        reader.freshness.note(as_of);
     }
-    next_at
+    Ok(())
 }

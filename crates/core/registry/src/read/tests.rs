@@ -269,7 +269,7 @@ async fn freshness_is_measured_continuously_and_makes_the_member_ready() {
     }
     assert!(*ready.wait_for(|ready| *ready).await.unwrap());
     let staleness = reader.current_view().staleness.unwrap();
-    assert!(staleness <= Duration::from_millis(110), "{staleness:?}");
+    assert!(staleness <= Duration::from_millis(220), "{staleness:?}");
 
     // Without a response, and without a leader, there are no measurements.
     let _request = requests.recv().await;
@@ -317,20 +317,22 @@ async fn member_that_the_leader_does_not_reach_becomes_ready_only_when_it_does()
 }
 
 #[tokio::test(start_paused = true)]
-async fn measurements_follow_the_heartbeat_unless_the_leader_is_distant() {
-    let (_script, mut requests, reader) = set_up();
+async fn recent_confirmation_counts_once_it_is_applied_and_saves_the_request() {
+    let (script, mut requests, reader) = set_up();
+    let ms = Duration::from_millis;
     let tasks = Tasks::new(Handle::current());
     reader.start_meter(&Readiness::default(), &tasks, &tasks);
-    let mut request = requests.recv().await.unwrap();
-    for (wait_ms, pause_ms) in [(10, 90), (70, 80), (20, 80), (60, 80), (60, 80), (60, 40)] {
-        tokio::time::sleep(Duration::from_millis(wait_ms)).await;
-        request.respond(Ok(5));
-        let confirmed_at = tokio::time::Instant::now();
-        request = requests.recv().await.unwrap();
-        let pause = confirmed_at.elapsed();
-        assert!(
-            pause.as_millis().abs_diff(pause_ms) <= 2,
-            "{pause:?}, not {pause_ms} ms"
-        );
-    }
+    requests.recv().await.unwrap().respond(Ok(5));
+    tokio::time::sleep(ms(150)).await;
+    script.confirm(1_001, ms(100));
+    settle().await;
+    assert_eq!(reader.fresh_as_of(), Some(Duration::ZERO));
+    script.set_applied(1_001);
+    tokio::time::sleep(ms(150)).await;
+    assert_eq!(reader.fresh_as_of(), Some(ms(50)));
+    assert!(requests.try_recv().is_err());
+
+    script.confirm(1_001, ms(210));
+    settle().await;
+    assert!(requests.try_recv().is_ok(), "an old confirmation needs a request");
 }

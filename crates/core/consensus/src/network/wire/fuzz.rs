@@ -81,6 +81,7 @@ fn append_messages_reject_damaged_bytes() {
         pb::AppendRequest {
             is_heartbeat: false,
             is_commit_notice: false,
+            confirmation: None,
             vote: Some(vote),
             entries: entries.collect(),
             previous: Some(previous),

@@ -18,14 +18,14 @@ use quorate_peers::PeerClient;
 use quorate_peers::{RenewalReplication, RenewalTable, ReplicationOutcome};
 use tokio::{
     sync::watch,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 use super::{Shared, promotion::LEASES_PER_PART};
 
 /// The longest time between two messages to a member: without renewals, an empty one is sent. It finds a member that
-/// has restarted and needs the table. Paced renewals are more frequent.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
+/// has restarted and needs the table. Below a second, the connection needs no keepalive pings.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(750);
 
 /// The interval at which changes without a notification are found: of the membership, of the completeness of the table,
 /// and grants.
@@ -40,7 +40,7 @@ const REPLICATE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The delay between two attempts with a member that does not respond.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
-/// How long renewals are collected for a message, which costs more than many renewals.
+/// How long a message waits for as many renewals as the one before had. It costs more than many renewals.
 const BATCH_DELAY: Duration = Duration::from_millis(2);
 
 /// With this number of renewals, a message is sent at once: its cost is small for each of them.
@@ -70,6 +70,8 @@ struct MemberStream<'a> {
     has_sent_table: bool,
     /// The membership at the last message, if that contained all remaining updates.
     caught_up_at: Option<u64>,
+    /// The number of renewals in the last message with updates.
+    last_len: u64,
 }
 
 /// The contents of a message.
@@ -142,6 +144,7 @@ async fn replicate_to(
             sequence: 0,
             has_sent_table: false,
             caught_up_at: None,
+            last_len: 0,
         };
         match stream.run().await {
             Err(StreamError::Restart) => sleep(RETRY_AFTER).await,
@@ -210,13 +213,12 @@ impl MemberStream<'_> {
         let consensus = &self.shared.consensus;
         let has_updates = || self.shared.table().updates_end() > from;
         new_renewals.mark_unchanged();
-        let any_change = async {
-            while !has_updates() && consensus.voter_sets().index == index && !complete.has_changed().unwrap_or(false) {
-                // The sender is never dropped.
-                let _ignored = new_renewals.changed().await;
-            }
-        };
-        let _idle = timeout(HEARTBEAT_INTERVAL, any_change).await;
+        let heartbeat_at = Instant::now() + HEARTBEAT_INTERVAL;
+        let has_changed = || consensus.voter_sets().index != index || complete.has_changed().unwrap_or(false);
+        while !has_updates() && !has_changed() && Instant::now() < heartbeat_at {
+            // The sender is never dropped, and notifies after each `CHECK_INTERVAL`.
+            let _ignored = new_renewals.changed().await;
+        }
         if !has_updates() {
             return;
         }
@@ -225,7 +227,7 @@ impl MemberStream<'_> {
             return;
         }
         let enough = async {
-            while self.shared.table().updates_end() < from + BATCH_RENEWALS {
+            while self.shared.table().updates_end() < from + self.last_len.min(BATCH_RENEWALS) {
                 // The sender is never dropped.
                 let _ignored = new_renewals.changed().await;
             }
@@ -254,6 +256,7 @@ impl MemberStream<'_> {
         };
         self.send(renewals, kind).await?;
         self.record_position(next);
+        self.last_len = next - from;
         Ok(next)
     }
 
