@@ -44,6 +44,8 @@ pub enum Workload {
     Renew,
     /// Renew 128 leases with a message for each.
     RenewEach,
+    /// Renew one lease.
+    RenewOne,
 }
 
 /// Parameters of a load benchmark.
@@ -81,7 +83,8 @@ impl Workload {
             | Self::Reregister
             | Self::Deregister
             | Self::Renew
-            | Self::RenewEach => false,
+            | Self::RenewEach
+            | Self::RenewOne => false,
             Self::Resolve
             | Self::ResolveBounded
             | Self::ResolveAtLeast
@@ -93,7 +96,7 @@ impl Workload {
 
     /// Whether the workload renews leases.
     pub fn renews(self) -> bool {
-        matches!(self, Self::Renew | Self::RenewEach)
+        matches!(self, Self::Renew | Self::RenewEach | Self::RenewOne)
     }
 
     /// Number of instances or leases that one call writes or renews.
@@ -110,7 +113,8 @@ impl Workload {
             | Self::ResolveAtLeast
             | Self::ResolveLinearizable
             | Self::Pick
-            | Self::Mixed => 1,
+            | Self::Mixed
+            | Self::RenewOne => 1,
         }
     }
 }

@@ -179,8 +179,10 @@ const TABLE: &[Entry] = &[
         peers: REGISTRIES,
     },
     with_keys("idle", Measurement::Idle),
-    renewing("renew", Workload::Renew),
-    renewing("renew-each", Workload::RenewEach),
+    renewing("renew", Workload::Renew, 64),
+    renewing("renew-each", Workload::RenewEach, 64),
+    renewing("renew-one-1", Workload::RenewOne, 1),
+    renewing("renew-one-64", Workload::RenewOne, 64),
     watching("watch-1", 1),
     watching("watch-100", 100),
     watching("watch-1000", 1_000),
@@ -274,12 +276,12 @@ const fn reading(name: &'static str, workload: Workload, instances: usize, peers
 }
 
 /// At the leader, because the followers of etcd forward each renewal with a request of its own.
-const fn renewing(name: &'static str, workload: Workload) -> Entry {
+const fn renewing(name: &'static str, workload: Workload, callers: usize) -> Entry {
     Entry {
         name,
         work: Measurement::Calls {
             workload,
-            callers: 64,
+            callers,
             instances: 0,
             at: CallTarget::Leader,
         },

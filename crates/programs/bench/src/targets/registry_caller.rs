@@ -148,7 +148,7 @@ impl<R: Registry> Caller for RegistryCaller<R> {
             Workload::ResolveLinearizable => self.registry.resolve(Freshness::Linearizable).await,
             Workload::Pick => self.registry.pick().await,
             Workload::Mixed => self.call_mixed(number).await,
-            Workload::Renew | Workload::RenewEach => unreachable!("renewals use `RenewalTarget`"),
+            Workload::Renew | Workload::RenewEach | Workload::RenewOne => unreachable!("renewals use `RenewalTarget`"),
         }
     }
 }

@@ -42,6 +42,14 @@ impl<T: LeaseTarget> RenewalTarget<T> {
         }
     }
 
+    fn leases_per_caller(&self) -> usize {
+        if self.plan.workload == Workload::RenewOne {
+            1
+        } else {
+            LEASES_PER_CALLER
+        }
+    }
+
     fn leases(&self) -> &[u64] {
         self.leases.get().map_or(&[], Vec::as_slice)
     }
@@ -56,7 +64,7 @@ impl<T: LeaseTarget> LoadTarget for RenewalTarget<T> {
 
     async fn prepare(&self) -> Result<(), Error> {
         let options = GrantOptions {
-            leases: self.plan.callers * LEASES_PER_CALLER,
+            leases: self.plan.callers * self.leases_per_caller(),
             ttl: LeaseTtl::try_from(TTL).expect("it is less than a day"),
             register: false,
         };
@@ -71,7 +79,7 @@ impl<T: LeaseTarget> LoadTarget for RenewalTarget<T> {
     }
 
     fn caller(&self, number: usize) -> Result<RenewalCaller, Error> {
-        let mut shares = self.leases().chunks(LEASES_PER_CALLER);
+        let mut shares = self.leases().chunks(self.leases_per_caller());
         Ok(RenewalCaller {
             stream: self.target.renew(number % self.target.server_count()),
             leases: shares.nth(number).unwrap_or_default().to_vec(),
