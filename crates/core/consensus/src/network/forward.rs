@@ -218,7 +218,12 @@ impl PeerChannels {
         match channels.get(&(target, purpose)) {
             Some((existing, channel)) if existing == address => channel.clone(),
             _ => {
-                let channel = channel::open_for_requests(&self.locator.connector(target, address), address);
+                let connector = self.locator.connector(target, address);
+                let channel = if purpose == ChannelPurpose::LongTests {
+                    channel::open_for_rare_tests(&connector, address)
+                } else {
+                    channel::open_for_requests(&connector, address)
+                };
                 channels.retain(|(id, _), _| (self.is_member)(*id));
                 channels.insert((target, purpose), (address.clone(), channel.clone()));
                 channel

@@ -5,8 +5,9 @@ mod keep_alive;
 use std::sync::Arc;
 
 use quorate_gateway::ClientConnection;
-use quorate_model::{Incarnation, InstanceKey, Lease, LeaseId, LeaseKind, LeaseTtl, Owner, Renewal};
+use quorate_model::{Incarnation, InstanceKey, Lease, LeaseId, LeaseKind, LeaseTtl, Owner};
 use quorate_proto::{
+    convert::renewal_to_wire,
     registry::{self as pb, leases_server},
     request::{GetLease, GrantLease, LeaseSecret, ListLeases, Renew, RevokeLease},
     status::Reason,
@@ -235,14 +236,9 @@ fn leased_instance(key: &InstanceKey) -> pb::lease::Kept {
 }
 
 fn renewed(renewed: Renewed) -> pb::Renewed {
-    let state = match renewed.renewal {
-        Renewal::Live => pb::RenewalState::Live,
-        Renewal::Revived => pb::RenewalState::Revived,
-        Renewal::Unknown => pb::RenewalState::Unknown,
-    };
     pb::Renewed {
         lease_id: renewed.id.get(),
-        state: state.into(),
+        state: renewal_to_wire(renewed.renewal).into(),
         ttl_ms: renewed.ttl.map_or(0, LeaseTtl::as_ms),
         renew_after_ms: response::ms(renewed.renew_after),
     }

@@ -14,6 +14,10 @@ use crate::{config::DiskReserve, node::timeline};
 /// detected.
 const INTERVAL: Duration = Duration::from_millis(250);
 
+/// The interval while the reserve is several seconds of such writes away.
+const AMPLE_INTERVAL: Duration = Duration::from_secs(1);
+const AMPLE_BYTES: u64 = 4 << 30;
+
 /// The ballast is deleted when less than this is free. The log grows by 8 MiB at a time, and a snapshot needs
 /// additional space.
 const CRITICAL_FREE_BYTES: u64 = 32 << 20;
@@ -79,11 +83,17 @@ impl DiskMonitor {
 
     pub(in crate::node) async fn run(mut self) {
         loop {
+            let mut interval = INTERVAL;
             match self.sample().await {
-                Ok(sample) => self.apply(sample).await,
+                Ok(sample) => {
+                    self.apply(sample).await;
+                    if self.reserve.usable_bytes(sample) > self.reserve.floor_bytes.saturating_add(AMPLE_BYTES) {
+                        interval = AMPLE_INTERVAL;
+                    }
+                }
                 Err(error) => tracing::warn!(%error, "cannot determine the free disk space"),
             }
-            sleep_to_tick(INTERVAL).await;
+            sleep_to_tick(interval).await;
         }
     }
 
