@@ -8,10 +8,11 @@
 FROM rust:1.100-bookworm AS build
 WORKDIR /src
 COPY . .
-RUN rustup component add llvm-tools && deploy/pgo/build
+# As deploy/package does: without the flags for tests in .cargo/config.toml.
+RUN RUSTFLAGS='' cargo build --profile dist --locked --package quorate-cli
 RUN cargo build --release --locked --package quorate-kubernetes --manifest-path crates/kubernetes/Cargo.toml --target-dir target
 # The image contains only the binaries, the libraries that they need, certificates and licences: no shell and no package manager.
-RUN install -D --strip --target-directory /image/usr/bin target/pgo/quorate target/release/quorate-kubernetes \
+RUN install -D --strip --target-directory /image/usr/bin target/dist/quorate target/release/quorate-kubernetes \
     && cp --parents --dereference $(ldd /image/usr/bin/* | grep -v ':$' | grep --only-matching '/[^ ]*' | sort -u) \
         /etc/ld.so.cache /etc/nsswitch.conf /etc/ssl/certs/ca-certificates.crt \
         /usr/share/doc/libc6/copyright /usr/share/doc/libgcc-s1/copyright /usr/share/doc/ca-certificates/copyright \

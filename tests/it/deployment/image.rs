@@ -53,20 +53,18 @@ fn build(stage: &[Instruction]) -> Result<Root, String> {
     let compiler = format!(
         "#!/bin/sh\n\
          [ \"$1\" = build ] || exec '{}' \"$@\"\n\
-         while [ \"$1\" != --package ]; do shift; done\n\
-         install -D /quorate \"{SOURCES}/target/release/$2\"\n",
+         profile=release\n\
+         while [ \"$1\" != --package ]; do [ \"$1\" != --profile ] || profile=$2; shift; done\n\
+         install -D /quorate \"{SOURCES}/target/$profile/$2\"\n",
         env!("CARGO")
     );
     fs::copy(binary_under_test(), root.join("/quorate")).unwrap();
     fs::create_dir_all(root.join("/compiler")).unwrap();
     write_script(&root, "/compiler/cargo", &compiler);
-    write_script(&root, "/compiler/rustup", "#!/bin/sh\n");
     fs::create_dir_all(root.join(SOURCES)).unwrap();
     root.share(&tree::root());
     let copy = format!("tar --create --exclude-from deploy/Dockerfile.dockerignore . | tar --extract -C {SOURCES}");
     root.run(&tree::root(), &copy);
-    let optimizer = "#!/bin/sh\ninstall -D /quorate target/pgo/quorate\n";
-    write_script(&root, &format!("{SOURCES}/deploy/pgo/build"), optimizer);
     assert_eq!(only(stage, "WORKDIR"), SOURCES);
     for (_, script) in stage.iter().filter(|(name, _)| name == "RUN") {
         root.run(Path::new(SOURCES), &format!("PATH=/compiler:$PATH\n{script}"));
