@@ -51,15 +51,6 @@ impl SecurityView {
         lines
     }
 
-    /// A line for each changed certificate that is not used.
-    pub(super) fn problem_lines(&self) -> impl Iterator<Item = String> {
-        let listeners = [("clients", &self.client), ("peers", &self.peer)];
-        listeners.into_iter().filter_map(|(callers, listener)| {
-            let problem = &listener.as_ref()?.problem;
-            (!problem.is_empty()).then(|| format!("the changed certificate for {callers} is not used: {problem}"))
-        })
-    }
-
     pub(super) fn new(security: &SecurityStatus, has_details: bool) -> Self {
         Self {
             access_enforced: security.access_enforced,

@@ -24,9 +24,6 @@ pub(crate) struct StatusView {
     header: HeaderView,
     #[serde(flatten)]
     verdict: VerdictView,
-    /// Whether the member that responded lists its problems itself, as versions from 0.4.0 do.
-    #[serde(skip)]
-    lists_problems: bool,
     version: String,
     role: &'static str,
     ready: bool,
@@ -80,11 +77,6 @@ impl View for StatusView {
     fn text(&self, detail: Detail) -> String {
         let mut problems = self.verdict.problem_lines();
         problems.extend(self.cluster.warnings());
-        if !self.lists_problems {
-            let read_only = self.details.iter().filter(|details| !details.read_only.is_empty());
-            problems.extend(read_only.map(|details| format!("read-only: {}", details.read_only)));
-            problems.extend(self.security.iter().flat_map(SecurityView::problem_lines));
-        }
         let mut member = self.member_lines(detail);
         member.push(self.header.line());
         let mut parts = vec![
@@ -109,7 +101,6 @@ impl StatusView {
         let members = status.members.iter();
         Self {
             verdict: VerdictView::new(response, has_details, all),
-            lists_problems: all.diagnosis(response.header.member_id).is_known(),
             version: status.version.clone(),
             role: status.role.as_str(),
             ready: status.ready,

@@ -175,7 +175,7 @@ impl TryFrom<pb::ListEventsResponse> for ClusterResponse<Timeline> {
     type Error = InvalidField;
 
     fn try_from(message: pb::ListEventsResponse) -> Result<Self, InvalidField> {
-        let mut timeline = Timeline {
+        let timeline = Timeline {
             events: parse_list("events", message.events)?,
             since_ms: message.since_ms,
             dropped: message.dropped,
@@ -184,10 +184,6 @@ impl TryFrom<pb::ListEventsResponse> for ClusterResponse<Timeline> {
             last_revision: Revision::new(message.last_revision),
             truncated: !message.next_page_token.is_empty(),
         };
-        for event in &mut timeline.events {
-            // Members before 0.4.0 have only their own clock.
-            event.local_time |= !message.filters_applied;
-        }
         Self::new(message.header, timeline)
     }
 }
