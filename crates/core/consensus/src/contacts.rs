@@ -1,4 +1,4 @@
-//! The time of the last response of each peer, to name the members that are silent when there is no quorum.
+//! The time of the last response of each peer, to ping late voters, and to name silent members when there is no quorum.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

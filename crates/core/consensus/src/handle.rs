@@ -178,7 +178,7 @@ impl Consensus {
         let locator = Locator::new(identity, connector, process.configured_peers.clone());
         let stored = log.log().clone();
         let next_round = NextRound::new(stored.clone());
-        let health = Arc::new(Health::new(identity.member_id, timing));
+        let health = Arc::new(Health::new(identity.member_id, timing, wall_clock.clone()));
         let network = PeerNetwork::new(
             sender.clone(),
             locator.clone(),

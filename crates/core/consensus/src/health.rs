@@ -15,13 +15,16 @@ mod topology;
 
 use std::{
     collections::BTreeMap,
-    sync::atomic::{AtomicBool, AtomicU64, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
 use parking_lot::{Mutex, MutexGuard};
-use quorate_model::MemberId;
-use tokio::time::Instant;
+use quorate_model::{Clock, MemberId};
+use tokio::{sync::watch, time::Instant};
 
 pub use self::topology::{DiskSpace, Shortage};
 pub(crate) use self::{
@@ -118,7 +121,8 @@ pub(crate) struct Gossip {
 // === impl Health ===
 
 impl Health {
-    pub(crate) fn new(own: MemberId, timing: Timing) -> Self {
+    pub(crate) fn new(own: MemberId, timing: Timing, clock: Arc<dyn Clock>) -> Self {
+        let last = watch::Sender::default();
         Self {
             own,
             timing,
@@ -129,7 +133,7 @@ impl Health {
             heartbeats_paused: Flag::default(),
             read_only: Flag::default(),
             quiet: Flag::default(),
-            confirmations: Confirmations::default(),
+            confirmations: Confirmations { clock, last },
             causes: Causes::default(),
             snapshot_transfers: SnapshotTransfers::default(),
             catch_ups: CatchUps::default(),

@@ -8,7 +8,7 @@ mod read_index;
 use std::{sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
-use quorate_consensus::{ReadIndexError, Stopping};
+use quorate_consensus::{Confirmation, ReadIndexError, Stopping};
 use quorate_model::{Clock, Consistency, Epoch, MaxStaleness, Revision};
 use quorate_state::State;
 
@@ -22,7 +22,7 @@ use crate::{
 };
 use freshness::Freshness;
 pub(crate) use freshness::staleness;
-use read_index::{BatcherError, ConfirmedIndex, ReadIndexBatcher};
+use read_index::{BatcherError, ReadIndexBatcher};
 
 /// Provides views with the requested consistency.
 ///
@@ -168,7 +168,10 @@ impl<Q: ConsensusApi> Reader<Q> {
     /// Waits until the view contains everything that was acknowledged before the call.
     #[boxed]
     pub(crate) async fn barrier(&self, deadline: &Deadline) -> Result<(), Error> {
-        let confirmed = self.confirm_index(deadline).await?;
+        self.wait_applied(self.confirm_index(deadline).await?, deadline).await
+    }
+
+    async fn wait_applied(&self, confirmed: Confirmation, deadline: &Deadline) -> Result<(), Error> {
         deadline.wait_for(catch_up(&self.consensus, confirmed.index)).await??;
         self.freshness.note(confirmed.as_of);
         Ok(())
@@ -176,12 +179,12 @@ impl<Q: ConsensusApi> Reader<Q> {
 
     /// Returns a read index that was requested after the call.
     #[boxed]
-    async fn confirm_index(&self, deadline: &Deadline) -> Result<ConfirmedIndex, Error> {
+    async fn confirm_index(&self, deadline: &Deadline) -> Result<Confirmation, Error> {
         let confirmed = self.retry_confirm_index(deadline).await;
         confirmed.map_err(|error| error.with_silent_members(&self.consensus.silent_members()))
     }
 
-    async fn retry_confirm_index(&self, deadline: &Deadline) -> Result<ConfirmedIndex, Error> {
+    async fn retry_confirm_index(&self, deadline: &Deadline) -> Result<Confirmation, Error> {
         let mut backoff = LEADER_RETRY;
         deadline.left()?;
         loop {

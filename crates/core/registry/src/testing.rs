@@ -172,11 +172,12 @@ impl ScriptedConsensus {
         *self.shared.is_outpaced.lock() = true;
     }
 
-    /// Delivers a heartbeat with a read index of this age.
-    pub(crate) fn confirm(&self, index: u64, age: Duration) {
+    /// Delivers a heartbeat with a read index.
+    pub(crate) fn confirm(&self, index: u64, as_of: Duration) {
         let index = LogIndex::new(index);
-        let at = Instant::now() - age;
-        self.shared.confirmation.send_replace(Some(Confirmation { index, at }));
+        self.shared
+            .confirmation
+            .send_replace(Some(Confirmation { index, as_of }));
     }
 
     pub(crate) fn set_applied(&self, index: u64) {

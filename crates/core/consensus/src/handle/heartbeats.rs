@@ -44,17 +44,17 @@ pub(super) async fn run(raft: QuorateRaft, mut server_changes: ServerChanges, he
                 since = Instant::now();
             }
             health.heartbeats_paused.set(is_paused);
-            let at = Instant::now();
+            let as_of = health.confirmations.clock.now();
             let next_at = next_tick(timing.heartbeat);
             // With an age of zero, only responses to messages that are sent from now on count.
             let confirming = raft.get_read_linearizer(LinearizerOption::new(Some(Duration::ZERO), false));
-            match join(timeout_at(next_at, confirming), raft.trigger().heartbeat()).await {
-                (_, Err(_stopped)) => return,
-                (Ok(Ok(confirmed)), Ok(())) => {
-                    let index = LogIndex::new(confirmed.read_log_id().index());
-                    health.confirmations.note(Confirmation { index, at });
-                }
-                (Ok(Err(_)) | Err(_), Ok(())) => {}
+            let (confirmed, Ok(())) = join(timeout_at(next_at, confirming), raft.trigger().heartbeat()).await else {
+                return;
+            };
+            if let Ok(Ok(confirmed)) = confirmed {
+                let index = LogIndex::new(confirmed.read_log_id().index());
+                let confirmation = Confirmation { index, as_of };
+                health.confirmations.last.send_replace(Some(confirmation));
             }
             sleep_until(next_at).await;
         }

@@ -1,4 +1,4 @@
-//! Replaces a leader as soon as its process has ended or its pings have stopped.
+//! Replaces a leader as soon as its process has ended, or neither heartbeats nor pings arrive.
 //!
 //! Raft alone waits for a second and more, because missing heartbeats do not distinguish a dead leader from a slow
 //! link. But the operating system closes the connections of a process that has ended, and refuses new ones; and pings

@@ -124,12 +124,12 @@ impl Monitoring<'_> {
         self.consensus.health.isolated.get()
     }
 
-    /// Whether this member is isolated, or has yet to draw its conclusion from a report of the leader. After a restart,
-    /// the leader reports the link as down until its next test.
+    /// Whether this member is isolated, or has yet to draw its conclusion from a test or a report of the leader. After a
+    /// restart, the leader reports the link as down until its next test.
     pub fn may_be_isolated(self) -> bool {
         let leader = self.consensus.leader();
-        let is_tested = leader.and_then(|id| self.consensus.health.with_link(id, |link| link.is_tested()));
-        is_tested == Some(false)
+        let responds = leader.and_then(|id| self.consensus.health.with_link(id, |link| link.responds()));
+        responds == Some(false)
             || self.topology().is_isolated(self.consensus.identity.member_id, leader)
             || self.is_isolated()
     }

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use crate::Monitoring;
 use crate::{
     runtime::sleep_to_tick,
-    type_config::{MemberInfo, Vote},
+    type_config::{MemberInfo, Vote, member_id},
 };
 
 // === impl Monitoring ===
@@ -46,11 +46,13 @@ impl Monitoring<'_> {
         }
     }
 
-    /// A voter needs no pings while it responds to heartbeats in time, and no fault is known.
+    /// A near voter needs no pings while it responds to heartbeats in time, and no fault is known.
     async fn wait_until_ping_is_due(self, id: u64) {
+        let health = &self.consensus.health;
         let interval = self.consensus.timing.ping_interval();
+        let is_near = || member_id(Some(id)).and_then(|id| health.with_link(id, |link| !link.is_slower_than(interval)));
         let is_in_time = || self.consensus.contacts.has_responded_within(id, interval * 5 / 2);
-        while self.consensus.health.quiet.get() && is_in_time() {
+        while health.quiet.get() && is_near() == Some(true) && is_in_time() {
             // The ticks of heartbeats, so that the thread is not woken in between.
             sleep_to_tick(2 * interval).await;
             if !is_in_time() {

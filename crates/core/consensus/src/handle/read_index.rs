@@ -60,7 +60,9 @@ impl Consensus {
 
     /// Waits for the next read index that comes with a heartbeat. Leaders of version 0.4.0 send none.
     pub async fn next_confirmation(&self) -> Option<Confirmation> {
-        self.health.confirmations.next().await
+        let mut confirmations = self.health.confirmations.last.subscribe();
+        confirmations.changed().await.ok()?;
+        *confirmations.borrow()
     }
 
     async fn forward_read_index(&self, leader: MemberId) -> Result<LogIndex, ReadIndexError> {

@@ -14,7 +14,7 @@ use std::{collections::VecDeque, time::Duration};
 
 use tokio::time::Instant;
 
-/// The number of tests from which loss is estimated: those of about ten seconds.
+/// The number of tests from which loss is estimated: those of ten seconds, unless they are rarer.
 const TESTS_KEPT: usize = 40;
 
 /// A response is late if it takes twice the shortest round trip and this time. TCP sends a lost packet again after
@@ -133,14 +133,14 @@ impl LinkHistory {
         }
     }
 
-    /// Whether a short test has passed or failed.
-    pub(crate) fn is_tested(&self) -> bool {
-        self.working_since.is_some() || self.failing_since.is_some()
+    /// Whether the last short test has passed.
+    pub(crate) fn responds(&self) -> bool {
+        self.working_since.is_some()
     }
 
     /// Whether the last test of each kind has passed.
     pub(crate) fn have_tests_passed(&self) -> bool {
-        self.working_since.is_some() && self.long_messages.in_a_row == 0 && self.new_connections.in_a_row == 0
+        self.responds() && self.long_messages.in_a_row == 0 && self.new_connections.in_a_row == 0
     }
 
     /// Whether each of the last round trips has taken at least `time`.
@@ -267,6 +267,7 @@ mod tests {
         let mut link = LinkHistory::default();
         link.note_failure(Instant::now(), DOWN_AFTER);
         assert_eq!(link.state(), LinkState::Good, "one refused connection");
+        assert!(!link.responds());
         assert_eq!(time_out(&mut link).await, LinkState::Down);
         assert_eq!(respond(&mut link, &[1]), LinkState::Good);
         respond(&mut link, &[1, 205].repeat(5));

@@ -76,7 +76,11 @@ fn problems(topology: &Topology, replication_waits: BTreeMap<MemberId, Duration>
 
 #[tokio::test(start_paused = true)]
 async fn follower_that_acknowledges_no_entries_is_named_unless_a_link_explains_it() {
-    let health = Health::new(id(1), Timing::default());
+    let health = Health::new(
+        id(1),
+        Timing::default(),
+        Arc::new(crate::testing::ManualClock::default()),
+    );
     health.set_peers(&[id(2), id(3)]);
     for second in 0..10 {
         health.note_lacking(|peer| Some(if peer == id(2) { 7 } else { second }));
@@ -88,6 +92,18 @@ async fn follower_that_acknowledges_no_entries_is_named_unless_a_link_explains_i
     };
     assert_eq!(named(&[]), [(ProblemKind::NotReady, Some(id(2)))]);
     assert_eq!(named(&[(1, 2), (2, 1)]), [(ProblemKind::NoConnections, None)]);
+}
+
+#[test]
+fn any_fault_or_election_ends_the_rare_tests_of_links() {
+    assert!(cluster(3, Good, &[]).is_quiet());
+    assert!(!cluster(3, Unsteady, &[(2, 3)]).is_quiet());
+    let faults: [fn(&mut Report); 2] = [|it| it.leader = None, |it| it.disk_wait = FAST_SYNC];
+    for fault in faults {
+        let mut topology = cluster(3, Good, &[]);
+        fault(report(&mut topology, 3));
+        assert!(!topology.is_quiet());
+    }
 }
 
 #[test]

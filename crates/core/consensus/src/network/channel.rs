@@ -38,42 +38,25 @@ struct ConnectFailed {
 
 /// Returns a channel to the peer at `address`. It connects with the first request, and reconnects when necessary.
 pub(crate) fn open(connector: &Arc<dyn Connector>, address: &MemberAddress) -> Channel {
-    connect(&endpoint(address), connector, address, |io| io)
+    open_through(connector, address, true, |io| io)
 }
 
 /// Like [`open`], for many concurrent requests, which share writes to the socket.
-pub(crate) fn open_for_requests(connector: &Arc<dyn Connector>, address: &MemberAddress) -> Channel {
-    connect(&endpoint(address), connector, address, batch_writes)
+pub(crate) fn open_for_requests(connector: &Arc<dyn Connector>, address: &MemberAddress, pings_idle: bool) -> Channel {
+    open_through(connector, address, pings_idle, |io| Box::pin(BatchedWrites::http2(io)))
 }
 
-/// Like [`open_for_requests`], for tests that repeat after seconds. Between them, nothing depends on the connection.
-pub(crate) fn open_for_rare_tests(connector: &Arc<dyn Connector>, address: &MemberAddress) -> Channel {
-    connect(
-        &endpoint(address).keep_alive_while_idle(false),
-        connector,
-        address,
-        batch_writes,
-    )
-}
-
-fn batch_writes(io: BoxIo) -> BoxIo {
-    Box::pin(BatchedWrites::http2(io))
-}
-
-fn endpoint(address: &MemberAddress) -> Endpoint {
-    Endpoint::try_from(format!("http://{address}"))
+fn open_through(
+    connector: &Arc<dyn Connector>,
+    address: &MemberAddress,
+    pings_idle: bool,
+    wrap: fn(BoxIo) -> BoxIo,
+) -> Channel {
+    let endpoint = Endpoint::try_from(format!("http://{address}"))
         .expect("a peer address is a valid authority")
         .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
         .keep_alive_timeout(KEEPALIVE_TIMEOUT)
-        .keep_alive_while_idle(true)
-}
-
-fn connect(
-    endpoint: &Endpoint,
-    connector: &Arc<dyn Connector>,
-    address: &MemberAddress,
-    wrap: fn(BoxIo) -> BoxIo,
-) -> Channel {
+        .keep_alive_while_idle(pings_idle);
     let connector = Arc::clone(connector);
     let address = address.clone();
     endpoint.connect_with_connector_lazy(tower::service_fn(move |_uri: http::Uri| {

@@ -285,7 +285,7 @@ impl PeerClient {
             is_heartbeat: true,
             ..wire::append_to_wire(request)
         };
-        let sending = HeartbeatStream::send(stream, &mut self.warm_client, request, self.health.confirmations.last());
+        let sending = HeartbeatStream::send(stream, &mut self.warm_client, request, &self.health.confirmations);
         let Ok(result) = timeout(limit, sending).await else {
             self.note_timeout("heartbeat", limit);
             return Err(self.stalled().into());

@@ -218,12 +218,9 @@ impl PeerChannels {
         match channels.get(&(target, purpose)) {
             Some((existing, channel)) if existing == address => channel.clone(),
             _ => {
-                let connector = self.locator.connector(target, address);
-                let channel = if purpose == ChannelPurpose::LongTests {
-                    channel::open_for_rare_tests(&connector, address)
-                } else {
-                    channel::open_for_requests(&connector, address)
-                };
+                // Between two long tests, nothing depends on their connection.
+                let pings_idle = purpose != ChannelPurpose::LongTests;
+                let channel = channel::open_for_requests(&self.locator.connector(target, address), address, pings_idle);
                 channels.retain(|(id, _), _| (self.is_member)(*id));
                 channels.insert((target, purpose), (address.clone(), channel.clone()));
                 channel

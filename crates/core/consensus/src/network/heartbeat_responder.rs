@@ -46,11 +46,12 @@ pub(super) fn respond(
 pub(super) fn note_confirmations(consensus: Consensus) -> impl FnMut(&pb::AppendRequest) {
     let mut last_arrival = None;
     move |request| {
-        if let Some(previous_arrival) = last_arrival.replace(Instant::now())
+        let confirmations = &consensus.health().confirmations;
+        if let Some(previous_arrival) = last_arrival.replace(confirmations.clock.now())
             && let Some(wire) = request.confirmation
             && let Some(confirmation) = Confirmation::from_wire(wire, previous_arrival)
         {
-            consensus.health().confirmations.note(confirmation);
+            confirmations.last.send_replace(Some(confirmation));
         }
     }
 }

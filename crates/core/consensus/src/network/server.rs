@@ -280,10 +280,9 @@ impl pb::forward_server::Forward for PeerService {
         if let Some(sender) = sender {
             self.consensus.health().note_call(sender);
         }
-        // Members of older versions do not send their vote.
-        let vote = wire::vote_from_wire(request.vote).ok();
+        let vote = wire::vote_from_wire(request.vote)?;
         let last_log = request.last_log_index;
-        let requester = sender.zip(vote).map(|(id, vote)| Follower {
+        let requester = sender.map(|id| Follower {
             id,
             position: RaftPosition { vote, last_log },
         });

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_consensus::{ReadIndexError, Retention};
 use quorate_model::MemberId;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use crate::cluster::{Cluster, allocate, eventually};
 
@@ -113,25 +113,24 @@ async fn heartbeats_confirm_writes_on_all_members_and_only_with_a_quorum() {
     let cluster = Cluster::without_elections(5).await;
     let leader = cluster.leader().await;
     cluster.write(leader, 1).await;
-    let written_at = Instant::now();
+    let now = |id: u64| cluster.node(id).clock().now();
     let written = cluster.node(leader).view().applied();
-    let confirmed_after = async |id: u64, time: Instant| loop {
+    let confirmed_after = async |id: u64, time: Duration| loop {
         let confirmation = cluster.node(id).next_confirmation().await.unwrap();
-        if confirmation.at > time {
+        if confirmation.as_of > time {
             break confirmation.index;
         }
     };
     for id in 1..=5 {
-        assert_eq!(timeout(READ_TIME, confirmed_after(id, written_at)).await, Ok(written));
+        assert_eq!(timeout(READ_TIME, confirmed_after(id, now(id))).await, Ok(written));
     }
 
     let followers: Vec<u64> = (1..=5).filter(|id| *id != leader).collect();
     for follower in &followers[1..] {
         cluster.network.refuse(leader, *follower);
     }
-    let cut_at = Instant::now();
     for id in [leader, followers[0]] {
-        let confirmed = timeout(UNCONFIRMED_READ_TIMEOUT, confirmed_after(id, cut_at)).await;
+        let confirmed = timeout(UNCONFIRMED_READ_TIMEOUT, confirmed_after(id, now(id))).await;
         assert!(confirmed.is_err(), "member {id} has a confirmation of two voters");
     }
 }

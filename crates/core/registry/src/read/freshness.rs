@@ -1,8 +1,7 @@
 //! The freshness of this member, which is always measured.
 //!
-//! A member records the time t0 on its own clock, and then requests a read index, which a quorum confirms. Once it has
-//! applied that index, it has applied everything that was acknowledged before t0. The clocks of other members are not
-//! involved.
+//! A quorum confirms a read index after a time on the clock of this member. Once the member has applied that index, it
+//! has applied everything that was acknowledged before that time.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},

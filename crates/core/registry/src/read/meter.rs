@@ -12,7 +12,6 @@ use crate::{
     Error, TaskPolicy, Tasks,
     consensus_api::ConsensusApi,
     deadline::Deadline,
-    isolation::catch_up,
     readiness::{LeaderRequests, Readiness},
 };
 
@@ -54,15 +53,9 @@ async fn run(reader: Reader<impl ConsensusApi>, readiness: Readiness) {
 
 async fn measure(reader: &Reader<impl ConsensusApi>, confirmation: Option<Confirmation>) -> Result<(), Error> {
     let deadline = Deadline::after(Arc::clone(&reader.clock), MEASUREMENT_TIMEOUT);
-    let is_usable = |it: &Confirmation| it.at.elapsed() <= CONFIRMATION_AGE_MAX && !reader.consensus.is_isolated();
-    let Some(Confirmation { index, at }) = confirmation.filter(is_usable) else {
-        return reader.barrier(&deadline).await;
-    };
-    // The clock is read first, so that a pause in between makes the result older.
-    let as_of = reader.clock.now().checked_sub(at.elapsed());
-    deadline.wait_for(catch_up(&reader.consensus, index)).await??;
-    if let Some(as_of) = as_of {
-        reader.freshness.note(as_of);
+    let is_recent = |it: &Confirmation| reader.clock.now() <= it.as_of + CONFIRMATION_AGE_MAX;
+    match confirmation.filter(|it| is_recent(it) && !reader.consensus.is_isolated()) {
+        Some(confirmation) => reader.wait_applied(confirmation, &deadline).await,
+        None => reader.barrier(&deadline).await,
     }
-    Ok(())
 }

@@ -5,8 +5,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use quorate_consensus::ReadIndexError;
-use quorate_model::{Clock, LogIndex, MemberId};
+use quorate_consensus::{Confirmation, ReadIndexError};
+use quorate_model::{Clock, MemberId};
 use tokio::{
     sync::{mpsc, oneshot},
     time::timeout,
@@ -25,16 +25,7 @@ pub(crate) struct ReadIndexBatcher {
 }
 
 /// The result of a request.
-type ReadIndexResult = Result<ConfirmedIndex, ReadIndexError>;
-
-/// A read index that a quorum has confirmed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct ConfirmedIndex {
-    /// Everything that was acknowledged before the request is in the log up to this index.
-    pub(crate) index: LogIndex,
-    /// The start of the request, on the clock of this member.
-    pub(crate) as_of: Duration,
-}
+type ReadIndexResult = Result<Confirmation, ReadIndexError>;
 
 /// The reason why a read got no read index.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -81,7 +72,7 @@ pub(crate) fn start(
 
 impl ReadIndexBatcher {
     /// Waits for the result of the next request that starts.
-    pub(crate) async fn next_index(&self) -> Result<ConfirmedIndex, BatcherError> {
+    pub(crate) async fn next_index(&self) -> Result<Confirmation, BatcherError> {
         let (sender, receiver) = oneshot::channel();
         self.waiting.try_send(sender).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => self.overloaded(),
@@ -136,6 +127,6 @@ impl<Q: ConsensusApi> Driver<Q> {
         if let Err(ReadIndexError::NotLeader(hint)) = result {
             self.hint = hint;
         }
-        Ok(ConfirmedIndex { index: result?, as_of })
+        Ok(Confirmation { index: result?, as_of })
     }
 }

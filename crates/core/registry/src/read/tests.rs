@@ -324,7 +324,7 @@ async fn recent_confirmation_counts_once_it_is_applied_and_saves_the_request() {
     reader.start_meter(&Readiness::default(), &tasks, &tasks);
     requests.recv().await.unwrap().respond(Ok(5));
     tokio::time::sleep(ms(150)).await;
-    script.confirm(1_001, ms(100));
+    script.confirm(1_001, ms(50));
     settle().await;
     assert_eq!(reader.fresh_as_of(), Some(Duration::ZERO));
     script.set_applied(1_001);
@@ -332,7 +332,7 @@ async fn recent_confirmation_counts_once_it_is_applied_and_saves_the_request() {
     assert_eq!(reader.fresh_as_of(), Some(ms(50)));
     assert!(requests.try_recv().is_err());
 
-    script.confirm(1_001, ms(210));
+    script.confirm(1_001, ms(90));
     settle().await;
     assert!(requests.try_recv().is_ok(), "an old confirmation needs a request");
 }

@@ -70,7 +70,7 @@ struct MemberStream<'a> {
     has_sent_table: bool,
     /// The membership at the last message, if that contained all remaining updates.
     caught_up_at: Option<u64>,
-    /// The number of renewals in the last message with updates.
+    /// The number of renewals in the last message.
     last_len: u64,
 }
 
