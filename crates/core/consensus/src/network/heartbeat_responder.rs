@@ -14,7 +14,8 @@ use openraft::{
 use quorate_proto::peer as pb;
 use tokio::time::Instant;
 
-use crate::{confirmations::Confirmation, handle::Consensus, type_config::TypeConfig};
+use super::wire;
+use crate::{handle::Consensus, type_config::TypeConfig};
 
 type Heartbeat = AppendEntriesRequest<TypeConfig>;
 
@@ -48,8 +49,8 @@ pub(super) fn note_confirmations(consensus: Consensus) -> impl FnMut(&pb::Append
     move |request| {
         let confirmations = &consensus.health().confirmations;
         if let Some(previous_arrival) = last_arrival.replace(confirmations.clock.now())
-            && let Some(wire) = request.confirmation
-            && let Some(confirmation) = Confirmation::from_wire(wire, previous_arrival)
+            && let Some(message) = request.confirmation
+            && let Some(confirmation) = wire::confirmation_from_wire(message, previous_arrival)
         {
             confirmations.last.send_replace(Some(confirmation));
         }

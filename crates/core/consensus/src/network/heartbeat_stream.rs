@@ -10,7 +10,7 @@ use quorate_proto::peer as pb;
 use tokio::sync::{mpsc, watch};
 use tonic::{Status, Streaming};
 
-use super::client::RaftClient;
+use super::{client::RaftClient, wire};
 use crate::confirmations::{Confirmation, Confirmations};
 
 /// An open stream with at most one request in flight.
@@ -60,7 +60,7 @@ impl HeartbeatStream {
     async fn exchange(&mut self, mut request: pb::AppendRequest) -> Option<pb::AppendResponse> {
         if self.confirmations.has_changed().unwrap_or(false) {
             let confirmation = *self.confirmations.borrow_and_update();
-            request.confirmation = confirmation.and_then(|it| it.to_wire(self.responded_at));
+            request.confirmation = confirmation.and_then(|it| wire::confirmation_to_wire(it, self.responded_at));
         }
         self.requests.send(request).await.ok()?;
         self.responses.message().await.ok()?

@@ -6,6 +6,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     str::FromStr,
+    time::Duration,
 };
 
 use openraft::{
@@ -16,12 +17,13 @@ use openraft::{
         TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
-use quorate_model::{InvalidValue, LogTime, MemberId};
+use quorate_model::{InvalidValue, LogIndex, LogTime, MemberId};
 use quorate_proto::peer as pb;
 
 use crate::{
     causes::Cause,
     codec::{decode_cause, encode_cause},
+    confirmations::Confirmation,
     type_config::{
         EncodedCommand, Entry, LeaderId, LogId, MemberInfo, Membership, Payload, TargetRole, TypeConfig, Vote,
     },
@@ -252,6 +254,23 @@ pub(crate) fn append_to_wire(request: AppendEntriesRequest<TypeConfig>) -> pb::A
         is_commit_notice: false,
         confirmation: None,
     }
+}
+
+/// For the heartbeat after the one whose response has arrived at `responded_at`.
+pub(crate) fn confirmation_to_wire(confirmation: Confirmation, responded_at: Duration) -> Option<pb::Confirmation> {
+    let age = responded_at.saturating_sub(confirmation.as_of);
+    Some(pb::Confirmation {
+        log_index: confirmation.index.get(),
+        age_ms: u32::try_from(age.as_nanos().div_ceil(1_000_000)).ok()?,
+    })
+}
+
+/// From the heartbeat after the one that has arrived at `arrived_at`.
+pub(crate) fn confirmation_from_wire(confirmation: pb::Confirmation, arrived_at: Duration) -> Option<Confirmation> {
+    Some(Confirmation {
+        index: LogIndex::new(confirmation.log_index),
+        as_of: arrived_at.checked_sub(Duration::from_millis(confirmation.age_ms.into()))?,
+    })
 }
 
 pub(crate) fn append_from_wire(request: pb::AppendRequest) -> Result<AppendEntriesRequest<TypeConfig>, Malformed> {

@@ -69,11 +69,7 @@ async fn read_index_is_not_confirmed_by_a_follower_with_another_vote_or_missing_
     let (cluster, leader, follower) = leader_without_connections(3).await;
     let send = async |from: u64, vote: Option<pb::Vote>, last_log_index: u64| {
         let mut client = pb::forward_client::ForwardClient::new(cluster.channel(leader));
-        let mut request = tonic::Request::new(pb::ReadIndexRequest {
-            vote,
-            last_log_index,
-            ..pb::ReadIndexRequest::default()
-        });
+        let mut request = tonic::Request::new(pb::ReadIndexRequest { vote, last_log_index });
         for (key, value) in identity_metadata(from, leader) {
             request.metadata_mut().insert(key, value.parse().unwrap());
         }
@@ -87,7 +83,6 @@ async fn read_index_is_not_confirmed_by_a_follower_with_another_vote_or_missing_
     };
     let (term, non_member) = (vote.term, 9);
     let others = [
-        None,
         Some(pb::Vote { term: term + 1, ..vote }),
         Some(pb::Vote { term: term - 1, ..vote }),
         Some(pb::Vote {

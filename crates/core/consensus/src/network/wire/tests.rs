@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use proptest::prelude::*;
 
 use super::*;
 
@@ -147,5 +148,19 @@ fn transfer_ends_only_the_lease_of_the_leader_in_the_term_before() {
             ends_lease.then_some(own),
             "term {own_term}"
         );
+    }
+}
+
+proptest! {
+    #[test]
+    fn passed_on_confirmation_is_never_newer(times in prop::array::uniform4(0..10_000_000_u64)) {
+        let [as_of, arrived_at, delay, offset] = times.map(Duration::from_micros);
+        let offset = offset + Duration::from_secs(60);
+        let own = Confirmation { index: LogIndex::new(7), as_of };
+        let wire = confirmation_to_wire(own, arrived_at + delay).unwrap();
+        let received = confirmation_from_wire(wire, offset + arrived_at).unwrap();
+        prop_assert_eq!(received.index, own.index);
+        prop_assert!(received.as_of <= offset + as_of);
+        prop_assert!(received.as_of + delay + Duration::from_millis(1) >= offset + as_of.min(arrived_at));
     }
 }
