@@ -140,10 +140,14 @@ impl KeyStore {
         let grpc = &mut self.grpc(number);
         let found: Entries = match self.product {
             Product::Quorate => {
-                let mode = Some(Mode::Linearizable(pb::consistency::Linearizable {}));
+                let mode = if is_linearizable {
+                    Mode::Linearizable(pb::consistency::Linearizable {})
+                } else {
+                    Mode::Stale(pb::consistency::Stale {})
+                };
                 let request = pb::GetKeyRequest {
                     key,
-                    consistency: is_linearizable.then_some(pb::Consistency { mode }),
+                    consistency: Some(pb::Consistency { mode: Some(mode) }),
                     ..pb::GetKeyRequest::default()
                 };
                 call_unary(grpc, GET, request).await?
