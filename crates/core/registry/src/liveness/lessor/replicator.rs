@@ -43,7 +43,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 /// How long a message waits for as many renewals as the one before had. It costs more than many renewals.
 const BATCH_DELAY: Duration = Duration::from_millis(2);
 
-/// With this number of renewals, a message is sent at once: its cost is small for each of them.
+/// After a message with this many renewals, the next one does not wait: the batches behind it may be held back by it.
 const BATCH_RENEWALS: u64 = 32;
 
 /// The progress of each member in the renewal log.
@@ -227,7 +227,7 @@ impl MemberStream<'_> {
             return;
         }
         let enough = async {
-            while self.shared.table().updates_end() < from + self.last_len.min(BATCH_RENEWALS) {
+            while self.last_len < BATCH_RENEWALS && self.shared.table().updates_end() < from + self.last_len {
                 // The sender is never dropped.
                 let _ignored = new_renewals.changed().await;
             }
