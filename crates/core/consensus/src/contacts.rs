@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::{Mutex, MutexGuard};
-use quorate_model::{MemberId, MemberLabel};
+use quorate_model::MemberLabel;
 use tokio::{
     sync::{Notify, futures::Notified},
     time::Instant,
@@ -55,11 +55,6 @@ impl Contacts {
         self.responded.notified()
     }
 
-    /// Whether the member `id` has responded recently.
-    pub(crate) fn responds(&self, id: MemberId) -> bool {
-        self.has_responded_within(id.get(), SILENT_AFTER)
-    }
-
     pub(crate) fn has_responded_within(&self, id: u64, time: Duration) -> bool {
         self.lock().get(&id).is_some_and(|at| at.elapsed() < time)
     }
@@ -98,10 +93,6 @@ mod tests {
         MemberLabel::new(id, None)
     }
 
-    fn id(id: u64) -> MemberId {
-        id.try_into().unwrap()
-    }
-
     #[tokio::test(start_paused = true)]
     async fn member_is_silent_some_time_after_its_last_response() {
         let contacts = Contacts::default();
@@ -114,7 +105,6 @@ mod tests {
             silent_for: SILENT_AFTER,
         };
         assert_eq!(silent(), [never_responded]);
-        assert_eq!([2, 3].map(|member| contacts.responds(id(member))), [true, false]);
         contacts.note(3);
         assert_eq!(silent(), []);
     }

@@ -104,9 +104,8 @@ impl MemberChanges<'_> {
 
     /// Whether the leader responds to requests of this member. The leader may still be unable to reach this member.
     pub fn leader_responds(self) -> bool {
-        self.consensus
-            .leader()
-            .is_some_and(|leader| self.consensus.contacts().responds(leader))
+        let responds = |leader| self.consensus.health().with_link(leader, |link| link.responds());
+        self.consensus.leader().and_then(responds) == Some(true)
     }
 
     /// Whether requests of the leader arrive at this member, or it leads itself.
