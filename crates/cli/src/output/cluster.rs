@@ -46,9 +46,6 @@ impl NoStatus {
 #[serde(transparent)]
 pub(super) struct ClusterStatusView {
     members: Vec<MemberStatusView>,
-    /// Whether a member has sent a verdict. Versions before 0.4.0 do not report the loss of the quorum themselves.
-    #[serde(skip)]
-    has_verdict: bool,
 }
 
 /// A member. If it did not respond, only its id, address and vote are known, and `silent_ms` if others report it.
@@ -177,7 +174,6 @@ impl ClusterStatusView {
             });
         Self {
             members: members.collect(),
-            has_verdict: all.diagnoses.values().any(Diagnosis::is_known),
         }
     }
 
@@ -186,12 +182,11 @@ impl ClusterStatusView {
         table(COLUMNS, &self.members, detail)
     }
 
-    /// The causes of missing responses, and a warning if members of older versions have no quorum.
+    /// The causes of missing responses, and a note about a spare.
     pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
         let failed = self.members.iter().filter(|member| !member.problem.is_empty());
         let problems = failed.map(|member| format!("member {}: {}", member_label(member.id), member.problem));
-        let problems = problems.chain(self.pending_replacement());
-        problems.chain(self.quorum_loss().filter(|_| !self.has_verdict))
+        problems.chain(self.pending_replacement())
     }
 
     /// Returns a note if a voter is silent beside a ready spare.
@@ -200,31 +195,6 @@ impl ClusterStatusView {
         let has_spare = self.members.iter().any(|it| it.details.spare && it.ready == Some(true));
         let label = member_label(voter.id);
         has_spare.then(|| format!("if member {label} stays silent for replace_after, a healthy spare takes its vote"))
-    }
-
-    /// Returns a warning with the silent voters if the other voters are not a majority.
-    fn quorum_loss(&self) -> Option<String> {
-        let voters = self.members.iter().filter(|member| member.voter);
-        let silent: Vec<String> = voters
-            .clone()
-            .filter_map(|member| {
-                Some(format!(
-                    "member {} for {}",
-                    member_label(member.id),
-                    member.silent_for()?
-                ))
-            })
-            .collect();
-        let voters = voters.count();
-        (voters > 0 && (voters - silent.len()) * 2 <= voters).then(|| {
-            format!(
-                "no quorum: no response from {} of {voters} voters: {}\n\
-                 writes and linearizable reads fail until a majority runs\n\
-                 stale reads work: --consistency stale",
-                silent.len(),
-                silent.join(", ")
-            )
-        })
     }
 }
 

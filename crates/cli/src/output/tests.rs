@@ -512,14 +512,15 @@ fn status_prefers_the_majority_to_an_isolated_leader_and_adds_local_problems() {
 
 #[test]
 fn status_is_healthy_only_if_every_member_says_so() {
-    let (healthy, older) = ((Verdict::Healthy, &[][..]), (Verdict::Unknown, &[][..]));
+    let healthy = (Verdict::Healthy, &[][..]);
+    let unknown = (Verdict::Unknown, &[][..]);
     let stalled = (Verdict::Unavailable, &[("commit-stalled", 1)][..]);
     let isolated = (Verdict::Unavailable, &[("no-quorum", 0)][..]);
     for (reports, start) in [
         (&[healthy; 3][..], "healthy: 3 voters, survives 1 failure"),
         (&[healthy; 2], "unknown: member 3 has not sent"),
-        (&[healthy, older, healthy], "unknown: member 2 has a version"),
-        (&[isolated, older, older], "unknown: member 1 reports a problem"),
+        (&[healthy, unknown, healthy], "unknown: member 2 reports no known"),
+        (&[isolated, unknown, unknown], "unknown: member 1 reports a problem"),
         (&[stalled, healthy, healthy], "unavailable: "),
         (&[isolated], "unavailable: "),
     ] {
@@ -529,7 +530,7 @@ fn status_is_healthy_only_if_every_member_says_so() {
 }
 
 #[test]
-fn status_of_older_members_prints_the_cluster_and_one_member() {
+fn status_without_verdicts_prints_the_cluster_and_one_member() {
     let first = follower_status();
     let mut leader = first.clone();
     (leader.header.member_id, leader.header.revision) = (MemberId::FIRST, Revision::new(43));

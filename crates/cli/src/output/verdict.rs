@@ -196,7 +196,7 @@ fn problem_summary(best: &ClusterResponse<Status>, problems: &[ProblemView], all
 fn doubt(all: &MemberStatuses, id: MemberId) -> Option<String> {
     let doubt = match all.diagnoses.get(&id).map(|diagnosis| diagnosis.verdict) {
         Some(Verdict::Healthy) => return None,
-        Some(Verdict::Unknown) => "has a version that reports no verdict",
+        Some(Verdict::Unknown) => "reports no known verdict",
         Some(_) => "reports a problem that the others do not confirm yet",
         None => "has not sent its status to this command",
     };

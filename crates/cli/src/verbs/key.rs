@@ -177,7 +177,7 @@ async fn store(context: &Context, args: &KeyStoreArgs) -> Result<(), Failure> {
         context.send(keys.transact(transaction)).await?;
     }
     let mut view = KeyStoreView::from(&context.send(keys.store()).await?);
-    // Members before 0.4.0 report no usage, and its absence must not fail a change that has succeeded.
+    // A failed read of the usage must not fail a change that has succeeded.
     if context.output != OutputFormat::Json
         && let Ok(usage) = context.client.usage(None, 0).await
     {

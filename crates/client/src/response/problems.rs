@@ -7,7 +7,7 @@ use quorate_proto::cluster as pb;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Verdict {
-    /// The member is older than version 0.4.0, hides its details, or sends a verdict that this client does not know.
+    /// The member hides its details, or sends a verdict that this client does not know.
     #[default]
     Unknown,
     /// The member knows no problem.
