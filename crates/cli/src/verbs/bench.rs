@@ -85,7 +85,7 @@ async fn stoppable<T>(run: impl AsyncFnOnce(StopFuture) -> Result<T, Error>) -> 
 async fn reachable_endpoints(global: &GlobalArgs) -> Result<Vec<MemberAddress>, Failure> {
     if global.connection.uses_tls(&global.urls())? {
         return Err(Failure::Usage(
-            "benchmarks do not support TLS: select members that accept plain text".to_owned(),
+            "benchmarks do not support TLS: use `quorate dev`, or members with `insecure`".to_owned(),
         ));
     }
     let mut reachable = Vec::new();

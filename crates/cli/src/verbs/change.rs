@@ -107,7 +107,7 @@ async fn report_until_lost(registration: &Registration) -> Failure {
             }
             RegistrationState::Late { .. } => {
                 output::print_message(
-                    "the lease was not renewed in time; the instance is unavailable until a member renews it",
+                    "the lease was not renewed in time; the instance may be unavailable until a member renews it",
                 );
             }
             RegistrationState::Registering => {

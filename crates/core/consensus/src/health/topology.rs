@@ -13,7 +13,7 @@ pub(crate) const SLOW_SYNC: Duration = Duration::from_millis(500);
 /// A disk is fast below this time for a sync: clearly better than a slow disk, and no concern for elections.
 pub(crate) const FAST_SYNC: Duration = Duration::from_millis(100);
 
-/// An entry or a vote waits for at most this many syncs: the running sync, two for the watermark, and its own.
+/// An entry or a vote waits for at most this many syncs: the running sync, up to two for the watermark, and its own.
 pub(crate) const SYNCS_PER_WRITE_MAX: u32 = 4;
 
 /// A commit is stalled after this time beyond what the disks need: several retransmissions of TCP.

@@ -382,8 +382,8 @@ impl PeerClient {
     }
 }
 
-/// Timeout of a call: less than raft allows, because raft would cancel the transfer of a snapshot without logging
-/// the reason.
+/// Timeout of a call. Raft does not cancel pre-votes and transfers of leadership, and would cancel a snapshot without
+/// logging the reason, so the timeout is less than raft allows.
 fn time_limit(option: &RPCOption) -> Duration {
     option.hard_ttl() * 9 / 10
 }
