@@ -202,7 +202,8 @@ async fn plain_server(cluster: &Cluster, address: SocketAddr, name: &str) -> Pro
 fn start_restart_loop(cluster: &Cluster, restarted: &Path) -> Process {
     let page = tree::file("docs/guides/deploy.md").text;
     let (_, section) = page.split_once("## Restart instances one by one").unwrap();
-    let (_language, block) = section.split("```").nth(1).unwrap().split_once('\n').unwrap();
+    let (_, rest) = section.split_once("```bash\n").unwrap();
+    let (block, _) = rest.split_once("```").unwrap();
     let script = format!(
         "quorate() {{ '{}' \"$@\" --endpoints={}; }}
          restart_instance() {{ echo \"restart $1\"; until [ -e '{}'/\"$1\" ]; do sleep 0.05; done; }}

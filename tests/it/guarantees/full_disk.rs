@@ -4,7 +4,10 @@
 use std::{fs, os::unix::fs::symlink, time::Duration};
 
 use quorate_client::{Client, Error};
-use quorate_model::{Availability, Consistency, InstanceKey, Metadata};
+use quorate_model::{
+    Availability, Consistency, InstanceKey, Metadata, NamespaceName,
+    keys::{KeyName, Transaction},
+};
 use quorate_tests::{
     Cluster, Member, READY_WITHIN, SETTLED_WITHIN, Volume, ensure, eventually, key, parts, registration, report_figure,
     service, skip,
@@ -80,9 +83,7 @@ async fn full_disk_makes_the_cluster_read_only_and_loses_nothing() {
     volume.fill("rest", 0);
     let ended = async {
         while victim.is_running() {
-            let removed = registered.swap_remove(0);
-            let others = cluster.client_builder(2).build().unwrap();
-            others.deregister(&removed.service, &removed.id, None).await.unwrap();
+            write_large_deletion(other.client()).await;
         }
     };
     tokio::time::timeout(SETTLED_WITHIN, ended)
@@ -194,6 +195,14 @@ async fn register(client: &Client, key: &InstanceKey) -> Result<(), Error> {
         .register(&key.service, &key.id, registration(parts))
         .await
         .map(|_| ())
+}
+
+/// The log first reuses the free space in its file, which small entries would take minutes to fill.
+async fn write_large_deletion(client: &Client) {
+    let keys = client.keys(NamespaceName::default());
+    let names = (0..100).map(|number| format!("{number:01000}").parse::<KeyName>().unwrap());
+    let deletion = names.fold(keys.transaction(), Transaction::delete);
+    keys.transact(deletion).await.unwrap();
 }
 
 async fn wait_until_read_only(cluster: &Cluster) {
