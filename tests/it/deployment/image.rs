@@ -55,7 +55,7 @@ fn build(stage: &[Instruction]) -> Result<Root, String> {
          [ \"$1\" = build ] || exec '{}' \"$@\"\n\
          profile=release\n\
          while [ \"$1\" != --package ]; do [ \"$1\" != --profile ] || profile=$2; shift; done\n\
-         install -D /quorate \"{SOURCES}/target/$profile/$2\"\n",
+         install -D /quorate \"{SOURCES}/target/$profile/${{2%-cli}}\"\n",
         env!("CARGO")
     );
     fs::copy(binary_under_test(), root.join("/quorate")).unwrap();
