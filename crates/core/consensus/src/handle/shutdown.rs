@@ -44,8 +44,8 @@ impl Succession<'_> {
         }
     }
 
-    /// Transfers leadership to the voter `to`, and returns the new leader; `None` if there is none in time. Writes fail
-    /// in between, so `to` must be reachable and must not lag behind.
+    /// Transfers leadership to the voter `to`, and returns the next leader, which can be this member again; `None` if
+    /// there is none in time. Writes fail in between, so `to` must be reachable and must not lag behind.
     pub async fn transfer_leadership(self, to: MemberId, time_left: Duration) -> Option<MemberId> {
         self.hand_over(to, LeaderCause::Transfer, time_left).await
     }
@@ -66,9 +66,10 @@ impl Succession<'_> {
         }
         self.consensus.raft().trigger().transfer_leader(to.get()).await.ok()?;
         self.consensus.transfers.send_replace(Some((vote, to)));
-        let handed_over = self
-            .consensus
-            .wait_server_metrics(|metrics| metrics.state != ServerState::Leader && metrics.current_leader.is_some());
+        let handed_over = self.consensus.wait_server_metrics(|metrics| {
+            let has_ended = metrics.state != ServerState::Leader || metrics.vote != vote;
+            has_ended && metrics.current_leader.is_some()
+        });
         if timeout(time_left, handed_over).await.is_err() {
             tracing::warn!(%to, name = label.name(), "the transfer of leadership timed out");
             return None;

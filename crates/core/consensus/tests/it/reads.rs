@@ -53,16 +53,6 @@ async fn requesting_follower_confirms_the_leader_if_the_two_are_a_quorum() {
 }
 
 #[tokio::test]
-async fn follower_knows_whether_the_leader_responds_without_calls_of_raft() {
-    let (cluster, leader, follower) = leader_without_connections(3).await;
-    let responds = || cluster.node(follower).membership().leader_responds();
-    eventually("response of the leader", || responds().then_some(())).await;
-
-    cluster.network.refuse(follower, leader);
-    eventually("silence of the leader", || (!responds()).then_some(())).await;
-}
-
-#[tokio::test]
 async fn old_responses_confirm_no_read_of_a_deposed_leader() {
     let cluster = Cluster::of(3, Retention::default()).await;
     let old = cluster.leader().await;

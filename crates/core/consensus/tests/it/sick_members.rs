@@ -172,6 +172,16 @@ async fn replaced_leader_refuses_writes_while_its_disk_hangs() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn follower_knows_whether_the_leader_responds_without_calls_of_raft() {
+    let cluster = start(3).await;
+    let responds = || cluster.node(2).membership().leader_responds();
+    assert!(responds());
+
+    cluster.network.refuse(2, 1);
+    eventually("silence of the leader", || (!responds()).then_some(())).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn leader_whose_transfer_has_failed_can_be_elected_again() {
     let cluster = start(3).await;
     let [own, target] = [1, 3].map(|id| id.try_into().unwrap());
@@ -180,15 +190,9 @@ async fn leader_whose_transfer_has_failed_can_be_elected_again() {
     cluster.network.refuse(2, 1);
     let term = cluster.node(1).status().term;
     assert_eq!(
-        cluster.node(1).succession().transfer_leadership(target, SECOND).await,
-        None
+        cluster.node(1).succession().transfer_leadership(target, DEADLINE).await,
+        Some(own)
     );
-    eventually("later leadership", || {
-        cluster
-            .node(1)
-            .own_leadership()
-            .filter(|_| cluster.node(1).status().term > term)
-    })
-    .await;
+    assert!(cluster.node(1).status().term > term);
     cluster.node(1).propose(own, allocate(7), DEADLINE).await.unwrap();
 }
