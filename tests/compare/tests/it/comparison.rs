@@ -203,7 +203,8 @@ async fn partial_failures_affect_packets_and_syncs() {
     }
     let directory = TempDir::with_prefix("quorate-test-").expect("a temporary directory");
     let rows = rows(&compare(&directory, &["--stages=partial-link,partial-slow-disks", "--repeats=1"]).await);
-    assert!(rows[1]["value"].as_f64() >= Some(1_000.0), "{rows:?}");
+    let slow = rows.iter().find(|row| row["stage"] == "partial-slow-disks");
+    assert!(slow.and_then(|row| row["value"].as_f64()) >= Some(1_000.0), "{rows:?}");
 }
 
 #[tokio::test]
