@@ -194,5 +194,6 @@ async fn leader_whose_transfer_has_failed_can_be_elected_again() {
         Some(own)
     );
     assert!(cluster.node(1).status().term > term);
+    eventually("later leadership", || cluster.node(1).own_leadership()).await;
     cluster.node(1).propose(own, allocate(7), DEADLINE).await.unwrap();
 }
