@@ -110,6 +110,5 @@ async fn writes_with_short_deadlines_build_no_backlog() {
     let applied = site.metric("quorate_revision").await;
     let after = write(&neighbour, 1).await;
     assert!(after > before + 4, "the flood has not reached the log");
-    // A member has up to four batches in flight, and each has at most one wave.
-    assert!(after - applied < 5 * 16, "{} entries came first", after - applied);
+    assert!(after - applied < 32, "{} entries came first", after - applied);
 }
