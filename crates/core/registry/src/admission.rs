@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use crate::{Admission, CallerKey, Error, FairQueue, Limits, deadline::Deadline};
 
 /// The network and the disk take as long for these bytes as for an ordinary write.
-const BYTES_PER_WRITE: usize = 1_024;
+pub(crate) const BYTES_PER_WRITE: usize = 1_024;
 
 /// Limits the cost of the writes in flight.
 #[derive(Debug, Clone)]
@@ -33,7 +33,7 @@ pub(crate) struct Gate {
 pub(crate) struct Cost {
     caller: CallerKey,
     /// In ordinary writes.
-    writes: usize,
+    pub(crate) writes: usize,
 }
 
 // === impl Gate ===

@@ -63,14 +63,25 @@ impl<Q: ConsensusApi> Route<Q> {
         Self { consensus, proposer }
     }
 
-    /// Proposes a command on the leader. Another member forwards it at most once.
+    /// Proposes a command of this member, which has not passed admission.
     pub(crate) async fn propose(&self, command: Bytes, retry: Retry, deadline: &Deadline) -> Result<Applied, Error> {
+        self.propose_with_cost(command, 1, retry, deadline).await
+    }
+
+    /// Proposes a command that costs as much as `cost` ordinary writes. Another member forwards it at most once.
+    pub(crate) async fn propose_with_cost(
+        &self,
+        command: Bytes,
+        cost: usize,
+        retry: Retry,
+        deadline: &Deadline,
+    ) -> Result<Applied, Error> {
         let mut backoff = LEADER_RETRY;
         let mut hint = None;
         // The error of an attempt that may have appended the command.
         let mut unknown_outcome = None;
         loop {
-            let result = self.attempt(hint, command.clone(), retry, deadline).await;
+            let result = self.attempt(hint, command.clone(), cost, retry, deadline).await;
             match result {
                 Ok(applied) => match unknown_outcome {
                     Some(problem) if !is_conclusive(&applied.outcome) => return Err(outcome_unknown(problem)),
@@ -94,6 +105,7 @@ impl<Q: ConsensusApi> Route<Q> {
         &self,
         hint: Option<MemberId>,
         command: Bytes,
+        cost: usize,
         retry: Retry,
         deadline: &Deadline,
     ) -> Result<Applied, AttemptError> {
@@ -106,7 +118,7 @@ impl<Q: ConsensusApi> Route<Q> {
             }
         };
         let proposed = if let Some(proposer) = &self.proposer {
-            proposer.propose(leader, command, time_left, replaced).await
+            proposer.propose(leader, command, cost, time_left, replaced).await
         } else {
             tokio::select! {
                 biased;

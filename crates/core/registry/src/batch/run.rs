@@ -180,7 +180,9 @@ impl<Q: ConsensusApi, A: AuthorizeItems> BatchContext<'_, Q, A> {
             self.gate.reserve(cost, self.deadline).await?
         };
         let retry = self.request_key.map_or(Retry::NotIdempotent, |_| Retry::Idempotent);
-        self.route.propose(command, retry, self.deadline).await
+        self.route
+            .propose_with_cost(command, cost.writes, retry, self.deadline)
+            .await
     }
 }
 

@@ -68,7 +68,7 @@ impl CallerRegistry {
         let _admission = gate.admit(cost, deadline).await?;
         let target = || vec![target_of(command)];
         let audit = audit.begin(&self.caller, clock.wall_ms(), target, deadline).await?;
-        let applied = self.propose(command, &needs, encoded, retry, deadline).await;
+        let applied = self.propose(command, &needs, encoded, cost, retry, deadline).await;
         let applied = applied.and_then(|Applied { revision, outcome, .. }| {
             if let Outcome::Rejected(rejection) = outcome {
                 return Err(rejection.into());
@@ -91,13 +91,14 @@ impl CallerRegistry {
         command: &Command,
         needs: &Needs,
         mut encoded: Bytes,
+        cost: Cost,
         retry: Retry,
         deadline: &Deadline,
     ) -> Result<Applied, Error> {
         let Shared { route, reader, .. } = &*self.shared;
         loop {
             self.access().check_lockout(command, deadline).await?;
-            let applied = route.propose(encoded, retry, deadline).await;
+            let applied = route.propose_with_cost(encoded, cost.writes, retry, deadline).await;
             let applied = applied.map_err(|error| self.shared.with_silent_members(error))?;
             if applied.outcome != Outcome::Rejected(Rejection::AccessNarrowed) {
                 return Ok(applied);

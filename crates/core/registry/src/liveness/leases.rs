@@ -373,7 +373,7 @@ impl LeaseRequests<'_> {
                 .registry
                 .shared
                 .route
-                .propose(encoded, Retry::Idempotent, &deadline)
+                .propose_with_cost(encoded, cost.writes, Retry::Idempotent, &deadline)
                 .await?;
             if let Outcome::Rejected(rejection) = applied.outcome {
                 return Err(rejection.into());

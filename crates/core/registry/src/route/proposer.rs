@@ -22,17 +22,18 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use crate::{TaskPolicy, Tasks, consensus_api::ConsensusApi, gather::gather};
+use crate::{TaskPolicy, Tasks, admission::BYTES_PER_WRITE, consensus_api::ConsensusApi, gather::gather};
 
 /// Batches in flight to a leader. While this limit is reached, the next batch grows. Fewer delay small loads, and more
 /// do not increase throughput.
 const BATCHES_MAX: usize = 4;
 
-/// Commands of a batch. Each is a log entry, and the storage writes about as many at once.
-const BATCH_COMMANDS_MAX: usize = 1_024;
-
-/// Bytes of a batch, unless it consists of one larger command: a quarter of the longest message between members.
-const BATCH_BYTES_MAX: usize = 1 << 20;
+/// The cost of a batch in ordinary writes, unless it consists of one costlier command. The storage writes about as many
+/// entries at once, and their bytes fill a quarter of the longest message between members at most.
+///
+/// A writer that gives up returns its admission, while its command stays in the log. So the batches in flight must not
+/// cost more than a member admits.
+const BATCH_COST_MAX: usize = 1_024;
 
 /// Commands in the channel to the driver, which has a queue of its own.
 const WAITING_MAX: usize = 1_024;
@@ -54,6 +55,8 @@ type ProposeResult = Result<Applied, ProposeError>;
 struct Proposal {
     leader: MemberId,
     command: ProposedCommand,
+    /// In ordinary writes. At least 1.
+    cost: usize,
     deadline: Instant,
     /// Set by the driver when it sends the command, or by the writer when it gives up. The first one wins: a command
     /// that its writer gave up is never sent.
@@ -96,12 +99,14 @@ impl Proposer {
         &self,
         leader: MemberId,
         command: Bytes,
+        cost: usize,
         time_left: Duration,
         replaced: impl Future<Output = ()>,
     ) -> ProposeResult {
         let deadline = Instant::now() + time_left;
         let claimed = Arc::new(AtomicBool::new(false));
         let (sender, receiver) = oneshot::channel();
+        let cost = cost.max(command.len().div_ceil(BYTES_PER_WRITE));
         let command = ProposedCommand {
             bytes: command,
             trace: TraceContext::current(),
@@ -109,6 +114,7 @@ impl Proposer {
         let proposal = Proposal {
             leader,
             command,
+            cost,
             deadline,
             claimed: Arc::clone(&claimed),
             result: sender,
@@ -222,15 +228,14 @@ impl<Q: ConsensusApi> Driver<Q> {
         }
     }
 
-    /// Removes the first commands for this leader from the queue, up to the limits of a batch.
+    /// Removes the first commands for this leader from the queue, up to the cost of a batch.
     fn take(&mut self, leader: MemberId) -> Vec<Proposal> {
         let mut taken = Vec::new();
-        let mut bytes = 0;
+        let mut cost = 0;
         let mut others = VecDeque::new();
         while let Some(proposal) = self.waiting.pop_front() {
-            bytes += proposal.command.bytes.len();
-            let is_full = taken.len() >= BATCH_COMMANDS_MAX || bytes > BATCH_BYTES_MAX && !taken.is_empty();
-            if is_full {
+            cost += proposal.cost;
+            if cost > BATCH_COST_MAX && !taken.is_empty() {
                 self.waiting.push_front(proposal);
                 break;
             }

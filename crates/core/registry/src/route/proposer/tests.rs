@@ -21,7 +21,7 @@ async fn propose(proposer: &Proposer, leader: u64) -> ProposeResult {
 
 async fn propose_within(proposer: &Proposer, leader: u64, time_left: Duration) -> ProposeResult {
     let command = Bytes::from_static(b"command");
-    proposer.propose(member(leader), command, time_left, pending()).await
+    proposer.propose(member(leader), command, 1, time_left, pending()).await
 }
 
 /// Lets all other tasks run until they wait.
@@ -131,14 +131,17 @@ async fn commands_for_a_hanging_leader_are_rejected_when_another_one_leads() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn batch_length_is_limited() {
-    let (script, _) = ScriptedConsensus::new(Some(1));
-    script.set_proposal_results((1..=5).map(|revision| Ok(applied(revision))));
-    let (proposer, _tasks) = proposer(&script);
-    let large = Bytes::from(vec![0; BATCH_BYTES_MAX / 2]);
-    let all = join_all((0..5).map(|_| proposer.propose(member(1), large.clone(), LONG, pending()))).await;
-    assert!(all.iter().all(Result::is_ok), "{all:?}");
-    assert_eq!(script.batches(), [2, 2, 1]);
+async fn batch_is_limited_by_the_length_and_the_cost_of_its_commands() {
+    let half = BATCH_COST_MAX / 2;
+    for (len, cost) in [(half * BYTES_PER_WRITE, 1), (1, half)] {
+        let (script, _) = ScriptedConsensus::new(Some(1));
+        script.set_proposal_results((1..=5).map(|revision| Ok(applied(revision))));
+        let (proposer, _tasks) = proposer(&script);
+        let command = Bytes::from(vec![0; len]);
+        let all = join_all((0..5).map(|_| proposer.propose(member(1), command.clone(), cost, LONG, pending()))).await;
+        assert!(all.iter().all(Result::is_ok), "{all:?}");
+        assert_eq!(script.batches(), [2, 2, 1]);
+    }
 }
 
 #[tokio::test(start_paused = true)]
