@@ -121,8 +121,11 @@ impl Search {
 
     fn frame(&self, state: ModelState, first: usize, ahead: Vec<usize>, last_choice: Option<usize>) -> Frame {
         let mut choices = self.next_required(first, &ahead);
-        // The event with the earliest end is the most promising.
-        choices.sort_by_key(|choice| std::cmp::Reverse((self.entries[*choice].to, *choice)));
+        // An event that keeps the state cannot be a wrong choice. Of the others, the earliest end is the most promising.
+        choices.sort_by_cached_key(|choice| {
+            let keeps_state = self.step(&state, *choice) == Some(state);
+            (keeps_state, std::cmp::Reverse((self.entries[*choice].to, *choice)))
+        });
         Frame {
             state,
             first,

@@ -325,6 +325,14 @@ fn undecided_search_is_a_violation() {
 }
 
 #[test]
+fn refusal_precedes_a_concurrent_registration_without_backtracking() {
+    let history = History::default()
+        .write(1, 4, UPDATE_OF_5, Outcome::Refused(Refusal::NotFound))
+        .registered(2, 3, 1, 5, Change::Created);
+    linearizable_within(&history.record(), 2).unwrap();
+}
+
+#[test]
 fn records_of_the_real_state_machine_are_accepted() {
     let seed = crate::seed();
     for index in 0..40 {
