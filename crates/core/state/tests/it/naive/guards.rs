@@ -1,5 +1,7 @@
 //! Guards in the naive model. Scopes and counts are computed from all instances each time.
 
+use std::collections::BTreeSet;
+
 use quorate_model::{
     Availability, CheckState, GuardCause, GuardScope, GuardTime, Health, InstanceParts, Lapse, Liveness, LogTime,
     Revision, ServiceKey, ServiceSettings, TokenId,
@@ -243,6 +245,34 @@ impl Naive {
         } else {
             Liveness::Lapsed
         }
+    }
+
+    /// Applies a change that can decide whether services need their suspect instances. Adds an event without a change
+    /// for the first instance of each such service.
+    pub(super) fn with_failover_events(&mut self, change: impl FnOnce(&mut Self) -> Applied) -> Applied {
+        let before = self.services_without_suspects();
+        let (outcome, mut events) = change(self);
+        for service in before.symmetric_difference(&self.services_without_suspects()) {
+            let instances = self.instances.iter().filter(|it| it.key.service_key() == *service);
+            let first = instances.min_by_key(|it| &it.key).expect("a service has an instance");
+            events.push(Event::Put {
+                instance: shared(first),
+                previous: Some(shared(first)),
+            });
+        }
+        (outcome, events)
+    }
+
+    /// The services that have enough live instances, while a guard of theirs or of any zone is raised.
+    fn services_without_suspects(&self) -> BTreeSet<ServiceKey> {
+        let is_guarded = |instance: &&InstanceParts| {
+            let mut raised = self.guards.iter().filter(|it| self.raised(&it.scope).is_some());
+            raised.any(|it| matches!(it.scope, GuardScope::Zone(_)) || scopes_of(instance).contains(&it.scope))
+        };
+        let guarded = self.instances.iter().filter(is_guarded).map(|it| it.key.service_key());
+        guarded
+            .filter(|service| self.level >= 5 && !self.lacks_live_instances(service))
+            .collect()
     }
 
     fn lacks_live_instances(&self, service: &ServiceKey) -> bool {
