@@ -245,7 +245,7 @@ impl Naive {
             Command::ExpireOverrides => self.expire_overrides(),
             Command::SetServiceSettings {
                 service, patch, reset, ..
-            } => self.with_failover_events(|naive| naive.set_settings(service, patch, *reset)),
+            } => self.with_failover_events(|it| it.set_settings(service, patch, *reset)),
             Command::LapseLeases { by, leases } => self.lapse(now, *by, leases),
             Command::ReviveLeases { by, leases } => self.revive(now, *by, leases),
             Command::PassTime => self.pass_time(now),
@@ -257,9 +257,7 @@ impl Naive {
                 reporter,
                 items,
             } => self.report_checks(now, *probers, *reporter, items),
-            Command::RaiseFeatureLevel { by, level } => {
-                self.with_failover_events(|naive| naive.raise_level(*by, *level))
-            }
+            Command::RaiseFeatureLevel { by, level } => self.with_failover_events(|it| it.raise_level(*by, *level)),
             Command::SetEnforcement { enforced } => self.set_enforcement(now, *enforced),
             Command::SetRole { role } => self.set_role(now, role),
             Command::DeleteRole { name } => self.delete_role(name),
